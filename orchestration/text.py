@@ -1,7 +1,7 @@
 """Formats numbers, plurals and lists for people to read."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 ABSENT: Final = "\N{EN DASH}"
@@ -70,6 +70,17 @@ def fixed(value: float | None, decimals: int, *, sign: bool = False) -> str:
 def ms(value: float, *, sign: bool = False) -> str:
     """Return a latency with its unit: 0.58 ms, 2.9 ms, 50.2 ms, 5,012 ms."""
     return f"{fixed(value, latency_decimals([value]), sign=sign)} ms"
+
+
+def seconds(value: float) -> str:
+    """Return a duration with its unit: 2.61 s, 21.3 s."""
+    return f"{fixed(value, 2 if value < 10 else 1)} s"  # noqa: PLR2004 - see the examples
+
+
+def seconds_span(times_s: Sequence[float]) -> str:
+    """Return "21.3 to 25.0 s", or "21.3 s"."""
+    ends = (seconds(end).removesuffix(" s") for end in (min(times_s), max(times_s)))
+    return f"{' to '.join(dict.fromkeys(ends))} s"
 
 
 def exact(value: float) -> str:

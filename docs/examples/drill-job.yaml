@@ -31,6 +31,7 @@ spec:
             - drill
             - postgresql://app@shop-rw/shop  # the Service that your application uses
             - --duration=10m
+            - --expect=failover
             - --require=downtime<60s and lost=0
             - --yes
           env:

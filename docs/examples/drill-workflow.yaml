@@ -13,7 +13,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: pipx install "$SOURCE"
-      - run: quorumeter drill "$URL" --trigger "$TRIGGER" --require "downtime<60s and lost=0" --yes
+      - run: quorumeter drill "$URL" --trigger "$TRIGGER" --expect failover --require "downtime<60s and lost=0" --yes
         env:
           QUORUMETER_PASSWORD: ${{ secrets.DATABASE_PASSWORD }}
       - if: always()

@@ -67,6 +67,13 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 help="Number of times to run the trigger. Default: 1.",
             ),
             Option(
+                "--expect",
+                type=click.Choice(["failover", "no-failover"]),
+                help="Whether the primary must change; otherwise the drill is inconclusive. Use "
+                "no-failover for the failure of a standby, which needs to cause no outage. "
+                "Default: any outage counts.",
+            ),
+            Option(
                 "--settle",
                 "settle_s",
                 type=Parsed("TIME", limits.duration(1.0, 3_600.0).parse),
@@ -134,6 +141,12 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 type=Parsed("N", limits.USERS.parse),
                 help=f"Number of Locust users. Default: {LOCUST_USERS}.",
             ),
+            Option(
+                "--spawn-rate",
+                "-r",
+                type=Parsed("PER_S", limits.real(0.01, 100_000.0, "users per second").parse),
+                help="Users to start per second, before the failover. Default: all at once.",
+            ),
             options.locust_options,
         ),
         "Database": (
@@ -175,8 +188,8 @@ def drill(
 
     The command exits with code 1 if acknowledged writes were lost, unless a requirement on lost or
     rpo permits that, and with 99 if another requirement was not met. It exits with code 2 if the
-    result is inconclusive: no outage was seen, the trigger failed, or the database or the
-    application did not recover.
+    result is inconclusive: no outage was seen, the trigger failed, --expect was not met, the
+    database or the application was not seen to recover, or a requirement could not be decided.
     """
     import msgspec
 
@@ -240,9 +253,12 @@ def _check(
         raise UsageError("--times and --settle apply only to --trigger. Add it, or omit them.")
     if reader_url and engine_at(reader_url).probe != engine_at(url).probe:
         raise UsageError("--reader must be an address of the same database as the URL.")
-    if not others["locustfile"] and any(map(others.get, ("host", "users", "locust_options"))):
+    if not others["locustfile"] and any(
+        map(others.get, ("host", "users", "spawn_rate", "locust_options"))
+    ):
         raise UsageError(
-            "--host, --users and --locust-options apply only to -f. Add it, or omit them."
+            "--host, --users, --spawn-rate and --locust-options apply only to -f. Add it, or omit "
+            "them."
         )
     for requirement in requirements:
         if requirement.quantity in _OF_READER and not reader_url:

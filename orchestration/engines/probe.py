@@ -65,6 +65,7 @@ class ServerInfo(NamedTuple):
         database: its real name, if the name in the address can be a pooler's alias.
         caveat: a sentence for the user to read before confirming the drill.
         replication: what the settings mean for these writes, or None if they do not tell.
+        client_setting: the durability of these writes, such as "w=1", if each client chooses it.
     """
 
     engine: str
@@ -74,6 +75,7 @@ class ServerInfo(NamedTuple):
     caveat: str = ""
     replication: Replication | None = None
     revealed: Revealed = Revealed()
+    client_setting: str = ""
 
 
 class Session(Protocol):

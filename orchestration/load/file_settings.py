@@ -62,7 +62,7 @@ def check_arguments(arguments: Sequence[str]) -> None:
                 f"--locust-options cannot set {option}, because Quorumeter controls how Locust "
                 "runs. It accepts --tags, --exclude-tags, --equal-weights, --config-users, "
                 "--loglevel, names of user classes, and the options that the locustfile defines. "
-                "Pass --host and --users to Quorumeter itself."
+                "Pass --host, --users and a drill's --spawn-rate to Quorumeter itself."
             )
 
 

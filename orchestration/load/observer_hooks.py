@@ -16,7 +16,7 @@ from locust.exception import InterruptTaskSet, RescheduleTask
 
 from orchestration.load import cluster_page
 from orchestration.load.contract.live import Offered, Steering
-from orchestration.load.contract.request_log import ORIGIN_VARIABLE
+from orchestration.load.contract.request_log import ORIGIN_VARIABLE, TASK_EXCEPTIONS
 from orchestration.load.coordination import FAILED_EXIT_CODE, Coordinator
 from orchestration.load.observer import Observer, error_code, request_name, track_requests
 from orchestration.load.options import plan_from
@@ -32,9 +32,6 @@ if TYPE_CHECKING:
 
     from orchestration.load.contract.results import TimelineRow
     from orchestration.load.recorder import Ended
-
-# An exception in a task counts as a failed request of this name.
-TASK_EXCEPTIONS = "(task exceptions)"
 
 
 class ObserverHooks:
@@ -105,7 +102,12 @@ class ObserverHooks:
                 if not environment.user_classes_by_name[name].fixed_count
             )
 
+            if self._logger is not None:
+                self._logger.count_users(users, environment.runner.target_user_count)
+
             def count_needed() -> int:
+                if self._logger is not None:
+                    return 0  # a drill reports the users that stopped
                 # Without an end, this is the live page, on which the number of users changes.
                 return weighted + sum(not user.dead for user in fixed) if plan.has_end else 1
 
@@ -130,12 +132,15 @@ class ObserverHooks:
             return
         else:
             self._has_succeeded = True
-        self._record(label, response_time or 0.0, error)
+        self._record(label, response_time or 0.0, error, response)
 
-    def _record(self, name: str, response_ms: float, error: str | None) -> None:
-        for recorder in (self._observer, self._logger):
-            if recorder is not None:
-                recorder.record(name, response_ms, error)
+    def _record(
+        self, name: str, response_ms: float, error: str | None, response: object = None
+    ) -> None:
+        if self._observer is not None:
+            self._observer.record(name, response_ms, error)
+        if self._logger is not None:
+            self._logger.record(name, response_ms, error, response)
 
     def _on_user_error(self, user_instance: object, exception: Exception, **_: object) -> None:
         if isinstance(exception, InterruptTaskSet | RescheduleTask):

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import traceback
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 import gevent
 import msgspec
@@ -13,10 +16,11 @@ from orchestration.load.contract.request_log import FILE_NAME, Line, Response, W
 from orchestration.load.observer import in_flight, request_name
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sized
     from pathlib import Path
 
 TICK_S = 0.25
+REDIRECTS = (301, 302, 303, 307, 308)
 
 
 class RequestLogger:
@@ -29,12 +33,32 @@ class RequestLogger:
     def __init__(self, folder: Path, origin_ns: int, on_orphaned: Callable[[], None]) -> None:
         self._file = (folder / FILE_NAME).open("ab")
         self._origin_ns = origin_ns
+        self._users: Sized | None = None
+        self._started_users = 0
         gevent.spawn(self._tick, psutil.Process().parent(), on_orphaned)
 
-    def record(self, name: str, response_ms: float, error: str | None) -> None:
-        """Records a request that has just ended."""
+    def count_users(self, users: Sized, started: int) -> None:
+        """Logs from now on how many users run. Locust keeps the collection up to date."""
+        self._users, self._started_users = users, started
+
+    def record(self, name: str, response_ms: float, error: str | None, response: object) -> None:
+        """Records a request that the calling user has just finished."""
         end_ns = clock_ns() - self._origin_ns
-        self._write(Response(name, end_ns - round(response_ms * NS_PER_MS), end_ns, error or ""))
+        user = gevent.getcurrent()
+        # Locust has no event for the end of `on_start`, which each TaskSet can have too.
+        callers = {frame.f_code.co_name for frame, _ in traceback.walk_stack(None)}
+        line = Response(
+            name,
+            end_ns - round(response_ms * NS_PER_MS),
+            end_ns,
+            error or "",
+            user=getattr(user, "minimal_ident", 0),
+            redirect=_redirect_of(response),
+            is_setup=bool(callers & {"on_start", "on_stop"}),
+            # Only `catch_response` puts off the event until after the client's call has returned.
+            is_checked=response is not None and user not in in_flight,
+        )
+        self._write(line)
 
     def _tick(self, drill: psutil.Process | None, on_orphaned: Callable[[], None]) -> None:
         try:
@@ -45,7 +69,12 @@ class RequestLogger:
                     request_name(method, name): start_ns + offset_ns
                     for start_ns, method, name in reversed(in_flight.values())
                 }
-                self._write(Waiting(end_ns, since_ns))
+                if self._users is None:
+                    self._write(Waiting(end_ns, since_ns))
+                else:
+                    running = len(self._users)
+                    stopped = max(self._started_users - running, 0)
+                    self._write(Waiting(end_ns, since_ns, running, stopped))
                 self._file.flush()
                 gevent.sleep(TICK_S)
         finally:  # also if the disk is full
@@ -53,3 +82,13 @@ class RequestLogger:
 
     def _write(self, line: Line) -> None:
         self._file.write(msgspec.json.encode(line) + b"\n")
+
+
+def _redirect_of(response: Any) -> str:
+    """Returns only a path, because a query may contain a token."""
+    # A client of the locustfile's own can report any object as its response.
+    with suppress(AttributeError, TypeError, ValueError):
+        for step in reversed([*getattr(response, "history", ()), response]):
+            if step.status_code in REDIRECTS:
+                return str(urlsplit(step.headers.get("location", "")).path).partition(";")[0]
+    return ""

@@ -1,4 +1,4 @@
-"""A drill that version 0.3.0 recorded during a restart of PostgreSQL."""
+"""Drills of released versions: a restart (0.3.0), and a switchover with an application (0.4.0)."""
 
 import json
 import shutil
@@ -22,12 +22,30 @@ def folder(tmp_path):
     return shutil.copytree(STORED, tmp_path / RUN, ignore=shutil.ignore_patterns("summary.json"))
 
 
+def assert_contains(new, old):
+    """Fields may be added, and sentences reworded."""
+    if isinstance(old, dict):
+        for name in old.keys() - {"sentence"}:
+            assert_contains(new[name], old[name])
+    elif isinstance(old, list):
+        for new_item, old_item in zip(new, old, strict=True):
+            assert_contains(new_item, old_item)
+    else:
+        assert new == old
+
+
 def assert_results_are_kept(folder):
-    summary = json.loads((folder / "summary.json").read_bytes())
-    for name in SUMMARY.keys() - {"sentence", "outages"}:
-        assert summary[name] == SUMMARY[name], name
-    (outage,) = summary["outages"]
-    assert outage.items() >= SUMMARY["outages"][0].items()
+    assert_contains(json.loads((folder / "summary.json").read_bytes()), SUMMARY)
+
+
+def test_request_log_keeps_its_results_and_gains_an_interval(tmp_path, quorumeter):
+    shutil.unpack_archive(Path(__file__).parent / "d3518381" / "drill.zip", tmp_path / "run")
+    path = tmp_path / "run" / "summary.json"
+    old = json.loads(path.read_bytes())
+    assert quorumeter("report", path.parent).code == 0
+    assert_contains(new := json.loads(path.read_bytes()), old)
+    app = new["application"]
+    assert 2 < app["downtime_at_least_s"] <= app["downtime_s"] <= app["downtime_at_most_s"] < 3
 
 
 @pytest.mark.parametrize("command", [["report"], ["drill", "--resume"]], ids=" ".join)

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from orchestration import shell
-from orchestration.commands.drill import sentences, verdict
-from orchestration.commands.drill.summary import NOT_RECOVERED, ApplicationResult
+from orchestration.commands.drill import protection, sentences, verdict
+from orchestration.commands.drill.summary import APPLICATION_DOUBTS, ApplicationResult
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.config.options import workload_options
 from orchestration.report.markup import literal
@@ -129,17 +129,19 @@ def existing_cluster(cost: Run | EstimateRun, drills: Sequence[Drill]) -> Existi
 
 def _outcome(drill: Drill) -> DrillOutcome:
     manifest, summary = drill
+    outages = summary.outages
+    if summary.expect == "no-failover":
+        outages = [outage for outage in outages if outage.new_server]
     return DrillOutcome(
         run=summary.run,
-        # Version 0.3.0 recorded no k.
-        k=0 if manifest.replication == "asynchronous" else manifest.revealed.quorum,
+        k=protection.initial_quorum(manifest),
         failovers=summary.failovers,
         losing_failovers=summary.losing_failovers,
         lost=summary.lost,
-        downtimes_s=[outage.downtime_s for outage in summary.outages],
+        downtimes_s=[outage.downtime_s for outage in outages],
         downtime_at_most_s=verdict.downtime_at_most_s(summary),
         application=summary.application,
-        doubts=[doubt for doubt in summary.doubts if doubt != NOT_RECOVERED],
+        doubts=[doubt for doubt in summary.doubts if doubt not in APPLICATION_DOUBTS],
     )
 
 
@@ -170,9 +172,3 @@ def loss_evidence(drills: Sequence[DrillOutcome]) -> list[DrillOutcome]:
 
 def lost_writes(drills: Sequence[DrillOutcome]) -> int:
     return sum(drill.lost for drill in drills)
-
-
-def seconds_span(times_s: Sequence[float]) -> str:
-    """Return "21.3 to 25.0 s", or "21.3 s"."""
-    ends = (sentences.seconds(end).removesuffix(" s") for end in (min(times_s), max(times_s)))
-    return f"{' to '.join(dict.fromkeys(ends))} s"

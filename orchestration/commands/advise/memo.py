@@ -12,7 +12,6 @@ from orchestration.commands.advise.existing import (
     conclusive,
     loss_evidence,
     lost_writes,
-    seconds_span,
 )
 from orchestration.commands.advise.requirements import (
     configured_engine,
@@ -27,13 +26,14 @@ from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, fixed, ms, series
+from orchestration.text import count, fixed, ms, seconds, seconds_span, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from orchestration.commands.advise.existing import DrillOutcome
     from orchestration.commands.advise.summary import Advice, Option
+    from orchestration.commands.drill.summary import ApplicationResult
     from orchestration.engines.runbook import Runbook, Step
 
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
@@ -170,19 +170,28 @@ def _own_downtime(all_drills: Sequence[DrillOutcome]) -> Iterator[str]:
     drills = [drill for drill in conclusive(all_drills) if drill.downtimes_s]
     if drills:
         database = seconds_span([time_s for drill in drills for time_s in drill.downtimes_s])
-        times_s = [
-            drill.application.downtime_s
-            for drill in drills
-            if drill.application and drill.is_recovered
-        ]
-        application = f" and {seconds_span(times_s)} for the application" if times_s else ""
+        application = _application_downtime(
+            [drill.application for drill in drills if drill.application and drill.is_recovered]
+        )
         source = count(len(drills), "drill")
         yield f"In a failover, {database} for the database{application} ({source})."
     else:
         yield "Not measured on your cluster."
     if stuck := [drill for drill in all_drills if not drill.is_recovered]:
-        verb = "did not" if conclusive(stuck) == stuck else "was not seen to"
+        is_seen = all(drill.application and drill.application.is_broken for drill in stuck)
+        verb = "did not" if is_seen and conclusive(stuck) == stuck else "was not seen to"
         yield f"The application {verb} recover in {count(len(stuck), 'drill')}."
+
+
+def _application_downtime(applications: Sequence[ApplicationResult]) -> str:
+    if not applications:
+        return ""
+    least_s = [app.downtime_s for app in applications]
+    most_s = [app.downtime_at_most_s for app in applications if app.downtime_at_most_s is not None]
+    if len(most_s) == len(applications):
+        return f" and {seconds_span(least_s + most_s)} for the application"
+    time = f"at least {seconds(max(least_s))}" if any(least_s) else "an unknown time"
+    return f" and {time} for the application"
 
 
 def _downtime(option: Option, policy: Policy) -> Iterator[str]:

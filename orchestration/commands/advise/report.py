@@ -13,7 +13,6 @@ from orchestration.commands.advise.existing import (
     conclusive,
     loss_evidence,
     lost_writes,
-    seconds_span,
 )
 from orchestration.commands.advise.requirements import LOSS_EVENTS
 from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN
@@ -53,6 +52,7 @@ from orchestration.text import (
     fixed,
     latency_decimals,
     plural,
+    seconds_span,
     series,
 )
 

@@ -1,12 +1,13 @@
 """The user's application during a drill: checks its locustfile, runs it, and follows its log."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from orchestration.commands.drill.kinds import SAMPLE_LINES, Kinds
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.records import (
     APPLICATION_FOLDER,
@@ -15,18 +16,24 @@ from orchestration.commands.drill.records import (
     DrillRun,
 )
 from orchestration.commands.drill.recovery import Recovery
+from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.load.contract.request_log import ORIGIN_VARIABLE, Line, Response
+from orchestration.load.contract.request_log import ORIGIN_VARIABLE, Line, Response, Waiting
 from orchestration.runner.custom import read_locustfile
 from orchestration.system import processes
 from orchestration.trials import locust
 from orchestration.trials.locust_process import LocustProcesses, describe_exit
 
-# The users run for this long before the failover, to show what is normal for each request.
+# Before the failover, the users show what is normal for each request. If they send few requests,
+# that takes longer.
 BASELINE_NS: Final = 5 * NS_PER_S
+BASELINE_REQUESTS: Final = 60
+LONGEST_BASELINE_NS: Final = 15 * NS_PER_S
+# Reading the log competes with the writers for the interpreter.
+READ_EVERY_NS: Final = NS_PER_S // 2
 _decode: Final = msgspec.json.Decoder(Line).decode
 
 
@@ -50,8 +57,11 @@ class Application:
         self._folder = run.folder / APPLICATION_FOLDER
         self._folder.mkdir()
         self._log = self._folder / locust.LOG_FILE_NAME
-        self._recovery, self._offset = Recovery(outages, plan.settle_s), 0
-        self._has_failed = False
+        self._outages = outages
+        self._recovery: Recovery | None = None
+        self._offset = self._lines = self._read_ns = 0
+        self._has_failed = self._is_settled = False
+        self._ramp_ns = round(plan.users / plan.spawn_rate * NS_PER_S) if plan.spawn_rate else 0
         load = locust.LocustRun(
             scenario="",
             custom=plan.workload,
@@ -59,6 +69,7 @@ class Application:
             folder=self._folder,
             plan=LoadPlan(rate_per_s=0, warmup_s=0),
             users=plan.users,
+            spawn_rate=plan.spawn_rate,
         )
         variables = {URL_VARIABLE: plan.url, ORIGIN_VARIABLE: str(origin_ns)}
         self._locust = processes.spawn(
@@ -79,33 +90,64 @@ class Application:
             reason = describe_exit(self._locust.pid, code) + locust.logged_cause(self._log)
             raise QuorumeterError(f"{reason}. Its log is {self._log}.")
 
+    @property
+    def longest_warm_up_s(self) -> float:
+        return (self._ramp_ns + LONGEST_BASELINE_NS) / NS_PER_S
+
     def is_ready(self) -> bool:
         """Whether the users have run long enough.
 
         Raises:
-            QuorumeterError: All of their requests have failed.
+            QuorumeterError: All of their requests have failed, or all users have stopped.
         """
-        first, has_worked = None, False
-        for line in self._run.requests():
+        first, has_worked, responses = None, False, 0
+        for line in attribute_exceptions(self._run.requests()):
             if isinstance(line, Response):
                 first, has_worked = first or line, has_worked or not line.error
-            if first and line.end_ns - first.end_ns >= BASELINE_NS:
-                if has_worked:
-                    return True
+                responses += 1
+            has_stopped = isinstance(line, Waiting) and line.running_users == 0
+            needed_ns = BASELINE_NS if responses >= BASELINE_REQUESTS else LONGEST_BASELINE_NS
+            is_due = first is not None and line.end_ns - first.end_ns >= self._ramp_ns + needed_ns
+            if first and not has_worked and (is_due or has_stopped):
                 raise QuorumeterError(
                     f"No request of the application succeeded; {first.name} failed with "
                     f"{first.error}. Check that the application is running, and check --host."
                 )
+            if has_stopped:
+                raise QuorumeterError(
+                    "All users of the locustfile stopped before the failover. Let their tasks "
+                    "return instead of raising StopUser."
+                )
+            if is_due:
+                return True
         return False
 
     def is_settled(self, until_ns: int) -> bool:
         """Whether there is nothing left to wait for. All outages until that time must be known."""
+        if until_ns - self._read_ns >= READ_EVERY_NS:
+            self._read_ns, self._is_settled = (
+                until_ns,
+                not self._follow(until_ns).is_worth_waiting(),
+            )
+        return self._has_failed or self._is_settled
+
+    def _follow(self, until_ns: int) -> Recovery:
+        # The kinds of request can change until their sample is complete.
+        if self._recovery is None or self._lines < SAMPLE_LINES:
+            run, self._offset, self._lines = self._run, 0, 0
+            self._recovery = Recovery(
+                Kinds(run.requests()), self._outages, run.trigger_ns(), run.manifest.plan.settle_s
+            )
+        for line in attribute_exceptions(self._new_lines(until_ns)):
+            self._recovery.add(line)
+        return self._recovery
+
+    def _new_lines(self, until_ns: int) -> Iterator[Line]:
         with suppress(FileNotFoundError), self._run.requests_path.open("rb") as file:
             file.seek(self._offset)
             for text in file:
                 if not text.endswith(b"\n") or (line := _decode(text)).end_ns > until_ns:
-                    break
-                self._recovery.add(line)
+                    return
                 self._offset += len(text)
-        result = self._recovery.result()
-        return self._has_failed or result is None or result.is_settled
+                self._lines += 1
+                yield line

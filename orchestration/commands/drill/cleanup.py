@@ -6,7 +6,7 @@ Callers hold the table's lock in the journal.
 import os
 import time
 from collections.abc import Collection
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -118,6 +118,11 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
         check = _settled_check(outcomes, session)
         run.add(msgspec.structs.replace(check, is_deferred=is_deferred))
         table.within(RESPONSE_TIMEOUT_S, session.drop)
+        if tracker.outages and not is_deferred:
+            with suppress(ProbeError):  # the setting then remains unknown
+                run.add(
+                    table.within(OPEN_LIMIT_S, lambda: table.read_setting(session, check.at_ns))
+                )
     journal.forget_table(probe.table)
     if leader and check.server != leader:
         print_problem(

@@ -287,6 +287,7 @@ def _create_run(
             "place": probe.place,
             "engine_version": server.version,
             "durability": server.durability,
+            "client_setting": server.client_setting,
             "replication": server.replication,
             "revealed": msgspec.to_builtins(server.revealed),
         },
@@ -344,11 +345,7 @@ def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None
         if plan.trigger:
             monitor.run_rounds()
         else:
-            task = "Trigger your failover now; press"
-            if plan.is_about_reads:
-                task = f"Reading each from {plan.reader_url}. Press"
-            monitor.say(f"Writing {exact(plan.rate_per_s)} rows/s. {task} Ctrl-C to finish.")
-            monitor.wait(lambda: False, plan.duration_s)
+            monitor.watch()
     except Interrupted as stop:
         if stop.exit_code == of_signal(signal.SIGINT):  # after other signals, nobody is waiting
             with guard.held_once():

@@ -5,7 +5,7 @@ import textwrap
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from datetime import timedelta
 from typing import Final, Self
 
@@ -14,11 +14,11 @@ from rich.live import Live
 from rich.text import Text
 
 from orchestration.commands.drill import table
-from orchestration.commands.drill.application import BASELINE_NS, Application
+from orchestration.commands.drill.application import Application
 from orchestration.commands.drill.reader import Reader
-from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, size
-from orchestration.commands.drill.recovery import LEAD_NS
-from orchestration.commands.drill.sentences import SYMPTOMS, seconds, short_name
+from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, Prompt, Setting, size
+from orchestration.commands.drill.sentences import SYMPTOMS, short_name
+from orchestration.commands.drill.series import LEAD_NS
 from orchestration.commands.drill.trigger import output_of, run_trigger
 from orchestration.commands.drill.writers import MAX_POOL, Writers
 from orchestration.config.target import mask_passwords
@@ -26,7 +26,7 @@ from orchestration.engines.probe import Probe, ProbeError, Symptom
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.request_log import clock_ns
 from orchestration.runner.progress import REFRESH_PER_S
-from orchestration.text import count, exact
+from orchestration.text import count, exact, seconds
 
 # The first trigger waits for this long, so that the pool is open and there are writes to lose.
 WARMUP_S: Final = 2.0
@@ -35,6 +35,7 @@ CHECK_AFTER_NS: Final = NS_PER_S
 # The user is told once if less than this fraction of --rate is achieved for this long.
 MIN_RATE_FRACTION: Final = 0.8
 RATE_WINDOW_S: Final = 5.0
+SETTING_TIMEOUT_S: Final = 10.0
 MAX_OUTAGES: Final = 1_000
 SHOWN_OUTAGES: Final = 5
 SHOWN_ERROR_CHARACTERS: Final = 90
@@ -119,11 +120,12 @@ class Monitor:
         if self._application:
             self.say(f"Starting {count(self._plan.users, 'user')} of the application.")
             problem = "The application did not respond"
-            self._expect(self._application.is_ready, problem, BASELINE_NS / NS_PER_S)
+            self._expect(self._application.is_ready, problem, self._application.longest_warm_up_s)
 
     def _wait_for_application(self, hint: str = "") -> None:
         """An application that does not recover in time is a result, and no error."""
-        if not (application := self._application) or not self._tracker.outages:
+        is_caused = self._plan.expect == "no-failover" and self._run.trigger_ns() is not None
+        if not (application := self._application) or not (self._tracker.outages or is_caused):
             return
 
         def is_settled() -> bool:
@@ -140,23 +142,52 @@ class Monitor:
         if self.wait(is_settled, left_s):
             self._patience_ns = None
 
+    def watch(self) -> None:
+        """Keep writing for ``--duration``, while the user causes the faults."""
+        plan, task = self._plan, "Trigger your failover now; press"
+        if plan.is_about_reads:
+            task = f"Reading each from {plan.reader_url}. Press"
+        elif plan.expect == "no-failover":
+            task = "Cause the fault now; press"
+            self._run.add(Prompt(self.now_ns()))
+        self.say(f"Writing {exact(plan.rate_per_s)} rows/s. {task} Ctrl-C to finish.")
+        end_s = time.monotonic() + plan.duration_s
+        while not self.wait(lambda: time.monotonic() > end_s, plan.settle_s):
+            self._record_setting()
+
     def run_rounds(self) -> None:
         """Run the trigger as often as planned, and wait each time for an outage and its end."""
         plan = self._plan
         self._expect(lambda: self._writers.steady_s >= WARMUP_S, "Writes did not begin", WARMUP_S)
         for number in range(1, plan.times + 1):
+            self._record_setting()
             self._run_round(number)
+
+    def _record_setting(self) -> None:
+        """After an outage, read how the leader replicates now. A failure leaves that unknown."""
+
+        def read() -> Setting:
+            with closing(table.open_leader(self._probe, self._writers.has_ended)) as session:
+                return table.read_setting(session, self._tracker.last_ack_ns)
+
+        if self._tracker.outages and not self._writers.is_down:
+            reading = table.in_background(read)
+            if self.wait(reading.done, SETTING_TIMEOUT_S):
+                with suppress(ProbeError):
+                    self._run.add(reading.result())
 
     def _run_round(self, number: int) -> None:
         writers, settle_s, before_ns = self._writers, self._plan.settle_s, self._last_outage_ns()
         self.say(f"Round {number} of {self._plan.times}: running the trigger.")
         run_trigger(self._run, number, self._probe.secret, self.now_ns, self._wait_in_round)
         self.say("The trigger has finished.")
-        self._expect(
-            lambda: writers.is_down or self._last_outage_ns() > before_ns,
-            f"In round {number}, no outage began",
-            details=output_of(self._run, number),
-        )
+        if self._plan.expect != "no-failover":
+            self._expect(
+                lambda: writers.is_down or self._last_outage_ns() > before_ns,
+                f"In round {number}, no outage began",
+                details="If the fault should cause none, pass --expect no-failover. "
+                + output_of(self._run, number),
+            )
         # After a long trigger, the other nodes may still need time to rejoin.
         self._wait_in_round(lambda: False, settle_s)
         self._expect(
@@ -258,7 +289,10 @@ class Monitor:
 
     def _read_back(self) -> Check:
         with closing(table.open_leader(self._probe, self._writers.has_ended)) as session:
-            return self._writers.outcomes.check(session)
+            check = self._writers.outcomes.check(session)
+            with suppress(ProbeError):
+                self._run.add(table.read_setting(session, check.at_ns))
+            return check
 
     def _collect(self, future: Future[Check]) -> None:
         self._check, self._retry_ns = None, self.now_ns()

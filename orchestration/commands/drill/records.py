@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from operator import itemgetter
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 
@@ -36,6 +36,7 @@ MAX_TIME_NS: Final = 100 * 86_400 * NS_PER_S
 
 Ranges = list[tuple[int, int]]
 """Ascending numbers. Each pair has a first number, and the one after the last."""
+Expectation = Literal["failover", "no-failover"]
 Record = TypeVar("Record")
 _EVENTS_LOCK: Final = threading.Lock()
 
@@ -55,6 +56,8 @@ class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
     requirements: tuple[Requirement, ...] = ()
     workload: CustomWorkload | None = None
     users: int = 0
+    spawn_rate: float | None = None
+    expect: Expectation | None = None
 
     def __post_init__(self) -> None:
         if any(requirement.comparison not in COMPARISONS for requirement in self.requirements):
@@ -67,7 +70,7 @@ class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_about_reads(self) -> bool:
         """Whether the drill has a result even without an outage."""
-        return bool(self.reader_url) and not self.trigger and not self.workload
+        return bool(self.reader_url) and not (self.trigger or self.workload or self.expect)
 
 
 class DrillManifest(RunHeader, kw_only=True):
@@ -78,6 +81,7 @@ class DrillManifest(RunHeader, kw_only=True):
     durability: str
     replication: Replication | None = None
     revealed: Revealed = Revealed()
+    client_setting: str | None = None
 
 
 class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -159,7 +163,23 @@ class Skip(msgspec.Struct, frozen=True, tag="skip"):
     symptom: Symptom
 
 
-Event = Check | Round | Reads | Start | Skip
+class Setting(msgspec.Struct, frozen=True, kw_only=True, tag="setting"):
+    """How the leader replicated after an outage. The manifest has the same for the start."""
+
+    at_ns: int
+    server: str
+    durability: str
+    replication: Replication | None
+    revealed: Revealed
+
+
+class Prompt(msgspec.Struct, frozen=True, tag="prompt"):
+    """The user was asked to cause a fault that need not show as an outage."""
+
+    at_ns: int
+
+
+Event = Check | Round | Reads | Start | Skip | Setting | Prompt
 
 
 class DrillRun(msgspec.Struct, frozen=True):
@@ -186,6 +206,11 @@ class DrillRun(msgspec.Struct, frozen=True):
     def events(self, event_type: type[Record]) -> Iterator[Record]:
         events = _read_lines(self.folder / EVENTS_FILE, Event)
         return (event for event in events if isinstance(event, event_type))
+
+    def trigger_ns(self) -> int | None:
+        """Return from when the user's first fault may have taken effect, if that is known."""
+        starts_ns = [round_.start_ns for round_ in self.events(Round)]
+        return min([*starts_ns, *(prompt.at_ns for prompt in self.events(Prompt))], default=None)
 
     def add(self, event: Event) -> None:
         """Append an event, in place of the truncated line that a killed drill may have left."""

@@ -1,95 +1,30 @@
 """Finds an application's downtime in the log of its requests, live and for the report; pure.
 
-The time before the first outage shows what is normal for each request name: whether it is frequent,
-how slow it can be, and which errors it gets anyway. Afterward, a request is down during a gap
-between two of its successes in which it failed or hung.
+Invariant: **the true downtime is at least what was seen to fail, and at most what was not seen to
+work.** Each kind of request has such an interval (`series.py`), and only its own successes limit
+it. The application has the largest of each end. There is no upper end if a kind was not seen to
+recover, or if the database was down and no request showed it.
+
+docs/reference/drills.md lists the assumptions under which the invariant holds.
 """
 
-from bisect import bisect_right
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from operator import attrgetter
 from typing import Final
 
-from orchestration.commands.drill.outages import Outage
-from orchestration.commands.drill.records import NS_PER_S, rounded_s
-from orchestration.commands.drill.summary import ApplicationResult, RequestResult
-from orchestration.load.contract.request_log import Line, Response
+from msgspec.structs import replace
 
-# The application may notice an outage this long before the drill's last write is acknowledged.
-LEAD_NS: Final = NS_PER_S
-# A shorter gap between successes is no downtime. A request is frequent if it had no longer one
-# for `FREQUENT_FOR_NS` before the first outage.
-MIN_GAP_NS: Final = NS_PER_S // 2
-FREQUENT_FOR_NS: Final = 3 * NS_PER_S
-# A request hangs if it takes this much longer than it ever did before the first outage.
-HANG_NS: Final = NS_PER_S
-# A locustfile that does not name its requests can have a name for each URL.
+from orchestration.commands.drill.baseline import MIN_GAP_NS
+from orchestration.commands.drill.kinds import Kinds, is_write
+from orchestration.commands.drill.outages import Outage
+from orchestration.commands.drill.records import MAX_TIME_NS, NS_PER_S, rounded_s
+from orchestration.commands.drill.series import HANG_NS, LEAD_NS, Fault, Series, is_hanging
+from orchestration.commands.drill.summary import ApplicationResult, RequestResult
+from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Line, Response, Waiting
+
 MAX_NAMES: Final = 100
 OTHER_NAMES: Final = "(other requests)"
-
-
-@dataclass(slots=True)
-class _Gap:
-    """The failed and hanging attempts since a request's last success.
-
-    Attributes:
-        sent_ns: when the latest of them was sent.
-        usual_errors: those with an error that the request also got before the first outage.
-    """
-
-    start_ns: int
-    end_ns: int = 0
-    sent_ns: int = 0
-    usual_errors: int = 0
-
-
-@dataclass(slots=True)
-class _Series:
-    """The requests of one name."""
-
-    usual_errors: set[str] = field(default_factory=set)
-    usual_ns: int = 0
-    steady_since_ns: int = 0
-    is_frequent: bool = False
-    success_ns: int = 0
-    gap: _Gap | None = None
-    down_ns: int = 0
-    errors: int = 0
-    ignored_errors: int = 0
-    errors_until_ns: int | None = None
-    slowest_ns: int = 0
-
-    def learn(self, start_ns: int, end_ns: int, error: str | None) -> None:
-        self.usual_ns = max(self.usual_ns, end_ns - start_ns)
-        if error:
-            self.usual_errors.add(error)
-        elif error is not None:
-            if not self.success_ns or end_ns - self.success_ns > MIN_GAP_NS:
-                self.steady_since_ns = end_ns
-            self.success_ns = end_ns
-
-    def add_to_gap(self, start_ns: int, end_ns: int) -> _Gap:
-        gap = self.gap = self.gap or _Gap(start_ns)
-        gap.start_ns = max(min(gap.start_ns, start_ns), self.success_ns)
-        gap.end_ns, gap.sent_ns = end_ns, max(gap.sent_ns, start_ns)
-        return gap
-
-    def gap_ns(self, at_ns: int) -> int:
-        """The downtime in the present gap. Between a rare request's attempts, nobody looked."""
-        if not self.gap:
-            return 0
-        gap_ns = (
-            at_ns - self.success_ns if self.is_frequent else self.gap.end_ns - self.gap.start_ns
-        )
-        return gap_ns if gap_ns > MIN_GAP_NS else 0
-
-    def end_gap(self, at_ns: int) -> None:
-        if self.gap and (gap_ns := self.gap_ns(at_ns)):
-            self.down_ns = max(self.down_ns, gap_ns)
-            self.errors += self.gap.usual_errors
-            self.ignored_errors -= self.gap.usual_errors
-        self.gap = None
+# A login need not be in `on_start`, and the logs of version 0.4.0 do not say whether it is.
+STARTUP_NS: Final = NS_PER_S
 
 
 class Recovery:
@@ -97,122 +32,194 @@ class Recovery:
 
     Args:
         outages: may grow, but must have each outage before the lines that follow its start.
+        trigger_ns: from when the user's fault may have taken effect, if that is known.
         settle_s: how long no request must fail or hang before the errors count as over.
     """
 
-    def __init__(self, outages: Sequence[Outage], settle_s: float) -> None:
-        self._outages, self._settle_ns = outages, round(settle_s * NS_PER_S)
-        self._series: dict[str, _Series] = {}
-        self._is_learning, self._has_worked = True, False
-        self._now_ns = self._success_ns = self._trouble_ns = self._silence_ns = 0
+    def __init__(
+        self, kinds: Kinds, outages: Sequence[Outage], trigger_ns: int | None, settle_s: float
+    ) -> None:
+        self._kinds, self._outages = kinds, outages
+        self._settle_ns = round(settle_s * NS_PER_S)
+        self._baseline_end_ns = MAX_TIME_NS if trigger_ns is None else trigger_ns
+        if outages:
+            self._baseline_end_ns = min(self._baseline_end_ns, outages[0].start_ns - LEAD_NS)
+        # The kinds decide. The names are only listed in the summary.
+        self._by_kind: dict[str, Series] = {}
+        self._by_name: dict[str, Series] = {}
+        # The end of the baseline, and then each outage that has begun.
+        self._faults: list[Fault] = []
+        self._waiting = Waiting(0, {})
+        self._first_ns: int | None = None
+        self._now_ns = self._success_ns = self._silence_ns = 0
+        self._usual_ns = 0  # of the slowest request in the baseline
+        self._has_worked = self._has_slowed = False
 
-    def add(self, line: Line) -> None:
-        """Take the next line of the log."""
+    def add(self, line: Line) -> bool:
+        """Take the next line of `attribute_exceptions`, and return whether it is a failure."""
         self._now_ns = line.end_ns
-        if self._is_learning and self._outages and self._now_ns > self._learned_ns:
-            self._is_learning = False
-            for series in self._series.values():
-                series.is_frequent = (
-                    series.steady_since_ns + FREQUENT_FOR_NS <= series.success_ns
-                    and self._learned_ns - series.success_ns <= MIN_GAP_NS
-                )
-        if isinstance(line, Response):
-            self._add(line.name, line.start_ns, line.error)
+        self._enter_faults()
+        if isinstance(line, Waiting):
+            self._waiting = line
+            return False
+        if self._first_ns is None:
+            self._first_ns = line.end_ns
+        kind = self._series(self._by_kind, self._kinds.kind_of(line.name))
+        concerned = [kind, self._series(self._by_name, line.name)]
+        if self._faults:
+            line = replace(line, error=kind.baseline.error_of(line))
+        if not line.error:  # exceptions have no successes of their own
+            concerned.append(self._series(self._by_kind, TASK_EXCEPTIONS))
+        if not line.is_setup and line.start_ns > self._first_ns + STARTUP_NS:
+            for series in concerned:
+                series.is_recurring = True
+        if self._faults:
+            self._measure(line, kind, concerned)
         else:
-            for name, start_ns in line.since_ns.items():
-                self._add(name, start_ns, None)
+            self._learn(line, concerned)
+        return bool(line.error)
 
-    @property
-    def _learned_ns(self) -> int:
-        return self._outages[0].start_ns - LEAD_NS
+    def _enter_faults(self) -> None:
+        if not self._faults:
+            if self._now_ns <= self._baseline_end_ns:
+                return
+            self._enter(Fault(self._baseline_end_ns, self._baseline_end_ns))
+        for outage in self._outages[len(self._faults) - 1 :]:
+            if self._now_ns <= outage.start_ns - LEAD_NS:
+                break
+            self._enter(Fault(outage.start_ns, outage.end_ns))
 
-    def _add(self, name: str, start_ns: int, error: str | None) -> None:
-        """``error`` is None for a request that is still waiting."""
-        is_listed = name in self._series or len(self._series) < MAX_NAMES
-        name = name if is_listed else OTHER_NAMES
-        series = self._series.get(name) or self._series.setdefault(name, _Series())
-        if self._is_learning:
-            series.learn(start_ns, self._now_ns, error)
-            self._has_worked |= error == ""
-        else:
-            self._measure(series, start_ns, error)
-        if error == "":
-            self._success_ns = self._now_ns
+    def _enter(self, fault: Fault) -> None:
+        self._faults.append(fault)
+        for series in (*self._by_kind.values(), *self._by_name.values()):
+            self._announce(series, fault)
 
-    def _measure(self, series: _Series, start_ns: int, error: str | None) -> None:
-        now_ns, gap = self._now_ns, series.gap
-        index = bisect_right(self._outages, now_ns + LEAD_NS, key=attrgetter("start_ns")) - 1
-        if index and gap and not series.is_frequent:
-            previous, current = self._outages[index - 1 : index + 1]
-            # A rare request that was not sent between two outages may well have worked then.
-            if gap.sent_ns <= previous.end_ns and start_ns >= current.start_ns - LEAD_NS:
-                series.end_gap(now_ns)
-        series.slowest_ns = max(series.slowest_ns, now_ns - start_ns)
-        is_new_error = bool(error) and error not in series.usual_errors
-        if is_new_error or now_ns - start_ns > series.usual_ns + HANG_NS:
-            series.add_to_gap(max(start_ns, self._learned_ns), now_ns)
-            self._trouble_ns = now_ns
-        if is_new_error:
-            series.errors += 1
-            series.errors_until_ns = max(
-                series.errors_until_ns or 0, now_ns - self._outages[index].start_ns
+    def _announce(self, series: Series, fault: Fault) -> None:
+        # An outage says when the trigger took effect.
+        series.enter(fault, may_be_down=fault != self._faults[0] or not self._outages)
+
+    def _series(self, known: dict[str, Series], name: str) -> Series:
+        if name not in known and len(known) >= MAX_NAMES:
+            name = OTHER_NAMES
+        if name not in known:
+            known[name] = self._new_series(name)
+        return known[name]
+
+    def _new_series(self, name: str) -> Series:
+        series = Series(name, self._settle_ns)
+        for fault in self._faults:
+            self._announce(series, fault)
+        return series
+
+    def _learn(self, response: Response, concerned: Sequence[Series]) -> None:
+        for series in concerned:
+            series.learn(response)
+        if not response.is_setup:
+            self._usual_ns = max(self._usual_ns, response.end_ns - response.start_ns)
+        if not response.error:
+            self._has_worked, self._success_ns = True, response.end_ns
+
+    def _measure(self, response: Response, kind: Series, concerned: Sequence[Series]) -> None:
+        if not response.error:
+            self._silence_ns = max(self._silence_ns, response.end_ns - self._success_ns)
+            self._success_ns = response.end_ns
+            if len(self._faults) > 1:
+                self._compare_with_outage(response, kind, self._outages[len(self._faults) - 2])
+        for series in concerned:
+            series.add(response)
+
+    def _compare_with_outage(self, success: Response, kind: Series, outage: Outage) -> None:
+        """Note whether a success waited for the database, or did not although it should have."""
+        delay_ns = success.end_ns - success.start_ns - self._usual_ns_of(kind)
+        is_unchecked_write = is_write(kind.name) and not success.is_checked and not success.is_setup
+        for start_ns, end_ns in outage.gaps:
+            if success.start_ns < end_ns and delay_ns > min(HANG_NS, (end_ns - start_ns) / 2):
+                self._has_slowed = True
+            is_inside = (
+                start_ns + MIN_GAP_NS < success.start_ns <= success.end_ns < end_ns - LEAD_NS
             )
-        elif error:
-            series.ignored_errors += 1
-            if series.is_frequent:
-                series.add_to_gap(start_ns, now_ns).usual_errors += 1
-        elif error is not None:
-            self._silence_ns = max(self._silence_ns, now_ns - self._success_ns)
-            series.end_gap(now_ns)
-            series.success_ns = now_ns
+            if is_unchecked_write and is_inside:
+                kind.is_suspicious = True
+
+    def _usual_ns_of(self, series: Series | None) -> int:
+        if series is None or series.usual_ns is None:
+            return self._usual_ns
+        return series.usual_ns
+
+    def _hanging(self) -> dict[str, int]:
+        """Return, by name, when the oldest request was sent that hangs now."""
+        hanging = {}
+        for name, sent_ns in self._waiting.since_ns.items():
+            kind = self._by_kind.get(self._kinds.kind_of(name))
+            # Such a request never ends, like a stream of events.
+            is_endless = kind is None and is_hanging(
+                self._baseline_end_ns - sent_ns, self._usual_ns
+            )
+            waited_ns = self._waiting.end_ns - sent_ns
+            if not is_endless and is_hanging(waited_ns, self._usual_ns_of(kind)):
+                hanging[name] = sent_ns
+        return hanging
+
+    def is_worth_waiting(self) -> bool:
+        """Whether further requests could still change the result."""
+        if len(self._faults) <= len(self._outages):
+            return True  # the log has not reached the last fault
+        if not self._has_worked or self._waiting.running_users == 0:
+            return False
+        return bool(self._hanging()) or any(
+            series.is_worth_waiting_for(self._now_ns) for series in self._by_kind.values()
+        )
 
     def result(self) -> ApplicationResult | None:
-        """The result so far; None unless a request succeeded before the first outage."""
+        """The result so far; None unless a request succeeded before the first fault."""
         if not self._has_worked:
             return None
-        silence_ns = max(self._silence_ns, self._now_ns - self._success_ns)
+        hanging_names, hanging_kinds = self._hanging(), dict[str, int]()
+        for name, sent_ns in hanging_names.items():
+            kind = self._kinds.kind_of(name)
+            hanging_kinds[kind] = min(sent_ns, hanging_kinds.get(kind, sent_ns))
+        kinds = self._results(self._by_kind, hanging_kinds)
+        errors = sum(kind.errors for kind in kinds)
+        was_down = any(outage.downtime_s * NS_PER_S > MIN_GAP_NS for outage in self._outages)
+        is_observed = bool(errors or hanging_names) or self._has_slowed or not was_down
         resumed_ns = self._outages[-1].end_ns if self._outages else 0
-        requests = [self._request(name, silence_ns, resumed_ns) for name in self._series]
-        requests.sort(key=lambda request: (-request.downtime_s, -request.errors, request.name))
-        is_recovered = self._success_ns > resumed_ns and all(
-            request.is_recovered for request in requests
-        )
-        is_quiet = not self._trouble_ns or self._now_ns - self._trouble_ns >= self._settle_ns
-        downtime_s, errors = requests[0].downtime_s, sum(request.errors for request in requests)
-        # The usual errors of a request that never works cannot hide any that the outage caused.
-        ignored = sum(
-            series.ignored_errors for series in self._series.values() if series.success_ns
-        )
+        is_recovered = self._success_ns > resumed_ns and all(kind.is_recovered for kind in kinds)
+        bounds_s = [
+            kind.downtime_at_most_s for kind in kinds if kind.downtime_at_most_s is not None
+        ]
+        is_bounded = is_observed and is_recovered and len(bounds_s) == len(kinds)
         return ApplicationResult(
-            downtime_s=downtime_s,
+            downtime_s=max(kind.downtime_s for kind in kinds),
+            downtime_at_least_s=max(kind.downtime_at_least_s for kind in kinds),
+            downtime_at_most_s=max(bounds_s) if is_bounded else None,
+            is_observed=is_observed,
             is_recovered=is_recovered,
+            is_settled=is_recovered,
             errors=errors,
-            is_settled=is_recovered and is_quiet,
-            silence_s=rounded_s(silence_ns),
-            ignored_errors=ignored,
-            requests=requests,
+            ignored_errors=sum(series.errors.ignored for series in self._by_kind.values()),
+            silence_s=rounded_s(max(self._silence_ns, self._now_ns - self._success_ns)),
+            stopped_users=self._waiting.stopped_users,
+            kinds=kinds,
+            requests=self._named_results(hanging_names, kinds),
         )
 
-    def _request(self, name: str, silence_ns: int, resumed_ns: int) -> RequestResult:
-        series, now_ns = self._series[name], self._now_ns
-        gap = series.gap if series.success_ns else None
-        open_ns = series.gap_ns(now_ns) if gap else 0
-        # A rare request that has not been sent since the database resumed may well work.
-        is_down = (
-            gap
-            and open_ns
-            and (series.is_frequent or gap.sent_ns > resumed_ns or now_ns - gap.end_ns < HANG_NS)
-        )
-        # Users that all wait for other requests cannot send this one.
-        is_starved = series.is_frequent and silence_ns > HANG_NS
-        until_ns = series.errors_until_ns
-        return RequestResult(
-            name=name,
-            downtime_s=rounded_s(max(series.down_ns, open_ns, silence_ns * is_starved)),
-            is_recovered=not is_down and not (is_starved and self._success_ns <= resumed_ns),
-            errors=series.errors + (gap.usual_errors if gap and open_ns else 0),
-            errors_until_s=None if until_ns is None else rounded_s(until_ns),
-            slowest_s=rounded_s(series.slowest_ns),
-            is_frequent=series.is_frequent,
-            usual_errors=sorted(series.usual_errors),
-        )
+    def _named_results(
+        self, hanging: dict[str, int], kinds: Sequence[RequestResult]
+    ) -> list[RequestResult]:
+        """A name has its own counts and times, and the conclusions about its kind."""
+        by_kind = {kind.name: kind for kind in kinds}
+        results = []
+        for request in self._results(self._by_name, hanging):
+            kind = by_kind.get(self._kinds.kind_of(request.name), request)
+            results.append(replace(request, is_recovered=kind.is_recovered, state=kind.state))
+        return results
+
+    def _results(self, known: dict[str, Series], hanging: dict[str, int]) -> list[RequestResult]:
+        """Return the worst first."""
+        unanswered = {name: self._new_series(name) for name in hanging if name not in known}
+        results = [
+            series.result(self._now_ns, self._baseline_end_ns, hanging.get(name))
+            for name, series in (known | unanswered).items()
+            if name != TASK_EXCEPTIONS or series.errors.counted or series.baseline.errors
+        ]
+        return sorted(results, key=lambda result: (-result.downtime_s, -result.errors, result.name))

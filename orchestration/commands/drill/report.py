@@ -5,14 +5,14 @@ from dataclasses import replace
 from typing import Final
 
 from orchestration import shell
+from orchestration.analysis.intervals import worst
 from orchestration.analysis.stats import greatest_share
-from orchestration.commands.drill import charts, results, sentences
+from orchestration.commands.drill import application_sentences, charts, results, sentences
 from orchestration.commands.drill.records import NS_PER_S, DrillManifest, DrillRun, read
 from orchestration.commands.drill.sentences import (
     NAMES,
     SYMPTOMS,
     measured_value,
-    seconds,
     short_name,
 )
 from orchestration.commands.drill.summary import (
@@ -43,7 +43,7 @@ from orchestration.report.document import (
 from orchestration.report.markup import code, literal
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
-from orchestration.text import ABSENT, exact, series, share
+from orchestration.text import ABSENT, count, exact, seconds, series, share
 
 MAX_ROWS: Final = 20
 _STATUSES: Final[dict[str, tuple[str, Tone]]] = {
@@ -51,6 +51,7 @@ _STATUSES: Final[dict[str, tuple[str, Tone]]] = {
     "violated": ("data loss", "bad"),
     "breached": ("breached", "bad"),
     "broken": ("application not recovered", "bad"),
+    "undecided": ("requirement not decided", "doubtful"),
     "unknown": ("inconclusive", "doubtful"),
 }
 _METHOD: Final = (
@@ -59,8 +60,8 @@ _METHOD: Final = (
         "attempts, and a login, add to it."
     ),
     (
-        "A lost write was acknowledged, but is missing. An unknown write got no definite "
-        "response, so it is not a loss."
+        "A lost write was acknowledged, but is missing. An interrupted write got no definite "
+        "response, so it is not a loss. Only the drill's own writes are checked."
     ),
     (
         "The results apply only to the failure that you caused. Confidence bounds "
@@ -85,6 +86,8 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
         verdict = "breached"
     elif verdict == "unknown" and summary.doubts == [NOT_RECOVERED]:
         verdict = "broken"
+    elif verdict == "unknown" and not summary.doubts:
+        verdict = "undecided"
     chart, *other_charts = _charts(run, summary, footnote)
     doubt = Caution(literal(f"The evidence is incomplete, because {series(summary.doubts)}."))
     return Document(
@@ -130,8 +133,7 @@ def _results(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]
     for name in dict.fromkeys(NAMES.values()):
         tests = [test for test in summary.requirements if NAMES.get(test.quantity) == name]
         verdicts = (f"{test.result.replace('breached', 'FAILED')}: {test.text}" for test in tests)
-        # "bad" and "doubtful" sort before "good".
-        tone = min((sections.TONES[test.result] for test in tests), default=None) or "good"
+        tone = sections.TONES[worst(test.result for test in tests) or "passed"]
         if tests or name in values:
             yield Result(name, values.get(name, "not measured"), literal("; ".join(verdicts)), tone)
 
@@ -141,7 +143,11 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
         # A managed service can replicate synchronously below the server, whatever its settings.
         may_differ = manifest.replication == "asynchronous" and summary.outages and not summary.lost
         caveat = " (a cloud provider may also replicate the disk)" if may_differ else ""
-        yield Result("Replication", f"set to {manifest.replication} at the start{caveat}")
+        text = f"set to {manifest.replication} at the start{caveat}"
+        if summary.outages and manifest.replication != "asynchronous":
+            k = summary.outages[-1].k_after
+            text += "; k not known at the end" if k is None else f"; k={k} at the end"
+        yield Result("Replication", text)
     if len(summary.outages) == 1:
         (outage,) = summary.outages
         symptoms = (
@@ -151,7 +157,7 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
         facts = {
             "Primary": _change(outage),
             "Attempts": ", ".join(symptoms),
-            "Unknown writes": _unknown(outage) if outage.unknown else "",
+            "Interrupted": _interrupted(outage),
         }
         yield from (Result(name, text) for name, text in facts.items() if text)
     elif summary.outages:
@@ -162,6 +168,8 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
                 f"(95% upper bound: {share(summary.losing_share_at_most)})"
             )
         yield Result("Failovers", text)
+    elif summary.has_fault:
+        yield Result("Primary", "did not change")
 
 
 def _change(outage: OutageResult) -> str:
@@ -169,6 +177,17 @@ def _change(outage: OutageResult) -> str:
     if new:
         return literal(f"moved from {short_name(old, new)} to {short_name(new, old)}")
     return literal(short_name(old)) + " resumed, without a failover" * outage.is_over
+
+
+def _interrupted(outage: OutageResult) -> str:
+    if not outage.unknown:
+        return ""
+    text = f"{count(outage.unknown, 'write')} got no acknowledgment"
+    if outage.committed is None:
+        return text
+    if not outage.committed:
+        return f"{text}; none was committed"
+    return f"{text}; {outage.committed:,} committed anyway, which a retry would duplicate"
 
 
 def _unknown(outage: OutageResult) -> str:
@@ -189,17 +208,13 @@ def _problems(run: DrillRun, summary: DrillSummary) -> list[Block]:
 
 
 def _main_table(summary: DrillSummary) -> Table | None:
-    if summary.application and summary.outages:
-        return _requests(summary.application.requests)
+    if summary.application and summary.has_fault:
+        return _requests(summary.application.kinds)
     return _worst_outages(summary) if summary.outages[1:] else None
 
 
 def _requests(requests: Sequence[RequestResult]) -> Table:
     shown = requests[:MAX_ROWS]
-    downtimes = [*map(_request_downtime, shown)]
-    caption = "Errors are timed from the start of the database's outage."
-    if any(text.startswith(">") for text in downtimes):
-        caption += " A downtime with > is a lower bound: the request is rare, or did not recover."
     untils_s = [request.errors_until_s for request in shown]
     return Table(
         look="named",
@@ -209,20 +224,21 @@ def _requests(requests: Sequence[RequestResult]) -> Table:
                 [literal(request.name) for request in shown],
                 is_key=True,
             ),
-            Column("down", downtimes),
+            Column("down", [*map(_request_downtime, shown)]),
             Column("errors until", [ABSENT if s is None else f"+{seconds(s)}" for s in untils_s]),
             Column("failed", [f"{request.errors:,}" for request in shown]),
             Column("slowest", [seconds(request.slowest_s) for request in shown], rank=1),
         ],
-        caption=caption,
+        caption="Errors are timed from the start of the outage.",
     )
 
 
 def _request_downtime(request: RequestResult) -> str:
-    if not request.downtime_s:
-        return ABSENT
-    is_exact = request.is_recovered and request.is_frequent
-    return "> " * (not is_exact) + seconds(request.downtime_s)
+    if request.state == "failing":
+        return f"{share(request.failing_share)} still fail"
+    if request.state == "hanging":
+        return "still hangs"
+    return ABSENT if request.downtime_at_most_s == 0 else application_sentences.downtime(request)
 
 
 def _worst_outages(summary: DrillSummary) -> Table:
@@ -241,6 +257,8 @@ def _outage_columns(
     return [
         Column(heading, [str(outage.number) for outage in outages], is_key=True),
         words("started", [f"{outage.started_at:%H:%M:%S}" for outage in outages], rank=2),
+        words("failover", ["yes" if outage.new_server else "no" for outage in outages]),
+        Column("k", [ABSENT if outage.k is None else str(outage.k) for outage in outages]),
         Column(
             "downtime",
             ["> " * (not outage.is_over) + seconds(outage.downtime_s) for outage in outages],
@@ -249,7 +267,7 @@ def _outage_columns(
             "lost writes" if is_verified else "lost so far",
             ["unknown" if outage.lost is None else f"{outage.lost:,}" for outage in outages],
         ),
-        Column("unknown writes", [*map(_unknown, outages)], rank=1),
+        Column("interrupted writes", [*map(_unknown, outages)], rank=1),
     ]
 
 
@@ -322,7 +340,9 @@ def _settings(manifest: DrillManifest) -> ClusterInfo:
             "locustfile": plan.workload and plan.workload.path,
             "application": plan.workload and plan.workload.host,
             "users": plan.users or None,
+            "spawn_rate": plan.spawn_rate,
             "trigger": plan.trigger,
+            "expected": plan.expect,
             "rounds": plan.times or None,
             "settling_time": plan.trigger and format_duration(plan.settle_s),
             "timeout": format_duration(plan.timeout_s),
@@ -332,12 +352,14 @@ def _settings(manifest: DrillManifest) -> ClusterInfo:
 
 def files(run: DrillRun, summary: DrillSummary) -> dict[str, bytes]:
     is_violated = summary.verdict == "violated"
+    # An undecided requirement has a test case of its own.
+    verdict = summary.verdict if is_violated or summary.doubts else "valid"
     drill = junit.Case(
         "drill",
         "conclusive, and without unexpected data loss",
         time_s=summary.duration_s,
-        fault=_FAULTS.get(summary.verdict),
-        kind=summary.verdict,
+        fault=_FAULTS.get(verdict),
+        kind=verdict,
         details=conclude(summary)[1] if is_violated else series(summary.doubts),
         text=summary.sentence,
     )

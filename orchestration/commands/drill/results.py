@@ -5,13 +5,15 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable
 from datetime import datetime, timedelta
-from itertools import accumulate, islice, takewhile
+from itertools import accumulate, islice, pairwise, takewhile
 from typing import Final, NamedTuple
 
 import msgspec
 
+from orchestration.commands.drill import protection
 from orchestration.commands.drill.attribution import Causes, Checks, Symptoms
 from orchestration.commands.drill.delays import Delays
+from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.outages import Outage, OutageTracker
 from orchestration.commands.drill.records import (
     HISTORY_FILE,
@@ -21,6 +23,7 @@ from orchestration.commands.drill.records import (
     DrillRun,
     Reads,
     Round,
+    Setting,
     Skip,
     Start,
     contains,
@@ -37,6 +40,7 @@ from orchestration.commands.drill.summary import (
     ReaderResult,
     Timeline,
 )
+from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.commands.drill.verdict import judge
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Outcome
@@ -60,8 +64,10 @@ def summarise(run: DrillRun) -> DrillSummary:
     # The drill may still be running, so no check must be newer than the history that is read.
     check_count = sum(1 for _ in run.events(Check))
     tracker, delays = OutageTracker(plan.interval_ns), Delays()
-    attempts = end_ns = paused_ns = longest_pause_ns = 0
+    attempts = end_ns = paused_ns = longest_pause_ns = longest_gap_ns = 0
     for attempt in run.attempts():
+        if tracker.last_ack_ns:
+            longest_gap_ns = max(longest_gap_ns, attempt.end_ns - tracker.last_ack_ns)
         tracker.add(attempt)
         delays.add(attempt)
         attempts, end_ns = attempts + 1, attempt.end_ns
@@ -76,9 +82,12 @@ def summarise(run: DrillRun) -> DrillSummary:
         engine=plan.engine,
         version=manifest.engine_version,
         url=plan.url,
+        expect=plan.expect,
+        client_setting=protection.client_setting(manifest),
         duration_s=rounded_s(end_ns),
         paused_s=rounded_s(paused_ns),
         longest_pause_s=rounded_s(longest_pause_ns),
+        longest_gap_s=rounded_s(longest_gap_ns),
         is_verified=checks.last.is_final,
         is_check_misdirected=checks.is_misdirected,
         outages=[
@@ -98,6 +107,9 @@ def summarise(run: DrillRun) -> DrillSummary:
             f"{run.folder / HISTORY_FILE} is incomplete: it lacks writes that the drill has "
             "checked. Restore the file to report the drill again."
         )
+    quorums = protection.quorums(manifest, [*run.events(Setting)], tracker.outages)
+    for outage, (before, after) in zip(summary.outages, pairwise(quorums), strict=True):
+        outage.k, outage.k_after = before, after
     summary.application = _application_result(run, tracker.outages, summary.timeline, end_ns)
     judge(summary, plan)
     summary.sentence = " ".join(
@@ -110,13 +122,15 @@ def summarise(run: DrillRun) -> DrillSummary:
 def _application_result(
     run: DrillRun, outages: list[Outage], timeline: Timeline, end_ns: int
 ) -> ApplicationResult | None:
-    recovery = Recovery(outages, run.manifest.plan.settle_s)
+    recovery = Recovery(
+        Kinds(run.requests()), outages, run.trigger_ns(), run.manifest.plan.settle_s
+    )
     succeeded, failed = [0] * len(timeline.lost), [0] * len(timeline.lost)
     step_ns = round(timeline.step_s * NS_PER_S)
-    for line in takewhile(lambda line: line.end_ns <= end_ns, run.requests()):
-        recovery.add(line)
+    for line in takewhile(lambda line: line.end_ns <= end_ns, attribute_exceptions(run.requests())):
+        has_failed = recovery.add(line)
         if isinstance(line, Response):
-            (failed if line.error else succeeded)[line.end_ns // step_ns] += 1
+            (failed if has_failed else succeeded)[line.end_ns // step_ns] += 1
     result = recovery.result()
     return result and msgspec.structs.replace(result, succeeded=succeeded, failed=failed)
 

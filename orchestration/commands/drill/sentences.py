@@ -5,11 +5,11 @@ import statistics
 from collections.abc import Iterator
 from typing import Final
 
+from orchestration.commands.drill import application_sentences
 from orchestration.commands.drill.delays import LOGINS, OPEN_CONNECTIONS
 from orchestration.commands.drill.records import NS_PER_S, DrillPlan
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
-    ApplicationResult,
     DrillSummary,
     OutageResult,
     ReaderResult,
@@ -18,8 +18,8 @@ from orchestration.commands.drill.summary import (
 from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS
 from orchestration.engines.probe import Symptom
 from orchestration.report.document import Caution
-from orchestration.report.markup import code
-from orchestration.text import ABSENT, count, fixed, ms, share
+from orchestration.report.markup import literal
+from orchestration.text import count, fixed, ms, seconds, share
 
 SYMPTOMS: Final[dict[str, str]] = {
     Symptom.REFUSED: "refused",
@@ -46,10 +46,6 @@ NAMES: Final = {
 }
 
 
-def seconds(value: float) -> str:
-    return f"{fixed(value, 2 if value < 10 else 1)} s"  # noqa: PLR2004 - three digits
-
-
 def short_name(server: str, other: str = "") -> str:
     """Return a server's address, or its whole name if ``other`` has the same address."""
     address, other_address = (
@@ -65,12 +61,14 @@ def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
         return texts.get(test.quantity, seconds(value / 1_000))
 
     if test.value is None:
-        return ABSENT
+        return "nothing"
     if test.quantity in {"lost", "rpo"} and not summary.is_verified:
         return f"{text(test.value)} so far"
+    least = text(test.value if test.at_least is None else test.at_least)
     if test.at_most is None:
-        return f"at least {text(test.value)}"
-    return text(test.value) + f" to {text(test.at_most)}" * test.is_lower_bound
+        return f"at least {least}"
+    most = text(test.at_most)
+    return least if least == most else f"{least} to {most}"
 
 
 def is_split_brain_open(outage: OutageResult, duration_s: float) -> bool:
@@ -80,28 +78,46 @@ def is_split_brain_open(outage: OutageResult, duration_s: float) -> bool:
 
 
 def headline(summary: DrillSummary) -> str:
-    outages, reader = summary.outages, summary.reader
-    application = _application_headline(summary)
+    outages = summary.outages
+    application = ""
+    if summary.application and summary.has_fault:
+        application = application_sentences.headline(summary.application, summary)
     if summary.lost:
         lead = (
             "The database lost" if summary.is_verified else "A check during the drill did not find"
         )
-        return f"{lead} {count(summary.lost, 'acknowledged write')}. {application}".rstrip()
+        lost = count(summary.lost, "acknowledged write")
+        return (
+            f"{lead} {lost}{_client_setting(summary)}{_lost_span(summary)}. {application}".rstrip()
+        )
     if outages and not outages[-1].is_over:
         return f"Writes had not resumed after {seconds(outages[-1].downtime_s)}."
-    if application:
-        return application + " No writes were lost." * summary.is_verified
-    if outages and not summary.doubts:
-        longest = "up to " * (len(outages) > 1) + seconds(
-            max(outage.downtime_s for outage in outages)
-        )
-        return (
-            f"Writes were down for {longest}, and none was lost. "
-            "Your application may take longer to recover."
-        )
-    if summary.doubts or not reader:
+    if not application:
+        return _database_headline(summary)
+    if summary.is_verified:
+        return f"{application} {_none_lost(summary)}; the application's writes were not checked."
+    return application
+
+
+def _database_headline(summary: DrillSummary) -> str:
+    if summary.doubts:
         return "The drill is inconclusive."
-    return _reader_headline(reader)
+    if summary.reader and not summary.has_fault:
+        return _reader_headline(summary.reader)
+    if not summary.outages:
+        return f"Writes continued without an outage. {_none_lost(summary)}."
+    longest = seconds(max(outage.downtime_s for outage in summary.outages))
+    if len(summary.outages) > 1:
+        longest = f"up to {longest}"
+    change = "" if summary.failovers else ", without a failover"
+    return (
+        f"Writes were down for {longest}{change}. {_none_lost(summary)}. "
+        "Your application may take longer to recover."
+    )
+
+
+def _none_lost(summary: DrillSummary) -> str:
+    return f"None of the drill's writes{_client_setting(summary)} was lost"
 
 
 def _reader_headline(reader: ReaderResult) -> str:
@@ -110,33 +126,18 @@ def _reader_headline(reader: ReaderResult) -> str:
     return f"The reader saw half of the writes within {ms(reader.p50_ms)}."
 
 
-def _application_headline(summary: DrillSummary) -> str:
-    if not (app := summary.application) or not summary.outages:
-        return ""
-    database_s = max(outage.downtime_s for outage in summary.outages)
-    database = f"the database's {seconds(database_s)}"
-    if not app.is_recovered and summary.status != "complete":
-        return f"The drill ended before it saw the application recover from {database} outage."
-    if not app.is_recovered:
-        return f"The application did not recover from {database} outage."
-    if not app.is_settled:
-        return f"Some requests still failed or hung at the end, after {database} outage."
-    if not app.downtime_s:
-        return f"No request was seen to be down during {database} outage."
-    extra_s = app.downtime_s - database_s
-    relation = f"{seconds(extra_s)} longer than" if extra_s >= 1 else "compared with"
-    longest = "up to " * (len(summary.outages) > 1) + seconds(app.downtime_s)
-    return f"The application was down for {longest}, {relation} {database}."
+def _client_setting(summary: DrillSummary) -> str:
+    return f" ({literal(summary.client_setting)})" if summary.client_setting else ""
 
 
 def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[str, str]:
     results = {}
     if summary.outages or summary.lost or summary.doubts or not plan.is_about_reads:
         results = {DOWNTIME: _downtime(summary), LOSS: _loss(summary)}
-    if (app := summary.application) and summary.outages:
+    if (app := summary.application) and summary.has_fault:
         results |= {
-            NAMES["app_downtime"]: "at least " * (not app.is_recovered) + seconds(app.downtime_s),
-            NAMES["app_errors"]: "at least " * (not app.is_settled) + f"{app.errors:,}",
+            NAMES["app_downtime"]: application_sentences.downtime(app),
+            NAMES["app_errors"]: application_sentences.errors(app),
         }
     if (reader := summary.reader) and reader.writes:
         p50, p99 = (
@@ -152,6 +153,8 @@ def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[str, str]:
 
 def _downtime(summary: DrillSummary) -> str:
     if not (times_s := [outage.downtime_s for outage in summary.outages]):
+        if summary.has_fault:
+            return f"none (longest pause: {seconds(summary.longest_gap_s)})"
         return "not measured"
     median = f" (longest; median: {seconds(statistics.median(times_s))})" * (len(times_s) > 1)
     return f"{'at least ' * (not summary.outages[-1].is_over)}{seconds(max(times_s))}{median}"
@@ -162,16 +165,48 @@ def _loss(summary: DrillSummary) -> str:
     text += f" of {count(summary.acknowledged, 'write')}"
     if not summary.is_verified:
         return "unknown" + f" ({text} missing so far)" * bool(summary.lost)
-    if not summary.outages and not summary.lost:
+    if not summary.has_fault and not summary.lost:
         return "not measured"
-    spans_s = [outage.lost_span_s for outage in summary.outages if outage.lost]
-    if summary.unattributed or not any(spans_s):
-        return text
-    bound = "at least " * any(outage.lost_span_at_most_s is None for outage in summary.outages)
-    return f"{text}, spanning {bound}{seconds(max(spans_s))}{' (longest)' * (len(spans_s) > 1)}"
+    return text + _lost_span(summary)
+
+
+def _lost_span(summary: DrillSummary) -> str:
+    """Unlike the number of lost writes, their time span does not depend on ``--rate``."""
+    losing = [outage for outage in summary.outages if outage.lost]
+    if summary.unattributed or not losing:
+        return ""
+    span_s = max(outage.lost_span_s for outage in losing)
+    limits_s = [outage.lost_span_at_most_s for outage in losing]
+    if None in limits_s:
+        span = f"at least {seconds(span_s)}"
+    elif span_s:
+        span = seconds(span_s)
+    else:  # a single write
+        span = f"at most {seconds(max(filter(None, limits_s), default=0))}"
+    return f", spanning {span} (longest)" if len(losing) > 1 else f", spanning {span}"
 
 
 def warnings(summary: DrillSummary) -> Iterator[Caution]:
+    yield from _database_warnings(summary)
+    if (app := summary.application) and summary.has_fault:
+        yield from application_sentences.warnings(app)
+        undecided = [test.quantity for test in summary.requirements if test.result == "unknown"]
+        if "app_downtime" in undecided and app.downtime_at_most_s is not None:
+            yield application_sentences.undecided_limit(app)
+    if summary.reader:
+        yield from _reader_warnings(summary.reader, summary.failovers)
+
+
+def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
+    for outage in summary.outages:
+        if outage.k is not None and outage.k_after is not None and outage.k_after < outage.k:
+            yield Caution(
+                f"After outage {outage.number}, the primary protected writes less: "
+                f"k={outage.k_after} instead of k={outage.k}.",
+                "The next failover can lose data. Make the failover restore the setting, and "
+                "check that enough replicas remain.",
+            )
+            break
     if split := [outage for outage in summary.outages if outage.split_brain_s]:
         is_open = any(is_split_brain_open(outage, summary.duration_s) for outage in split)
         yield Caution(
@@ -205,25 +240,6 @@ def warnings(summary: DrillSummary) -> Iterator[Caution]:
     if summary.paused_s:
         yield Caution(
             f"The drill was suspended or starved of CPU time for {seconds(summary.paused_s)}."
-        )
-    if summary.application and summary.outages:
-        yield from _application_warnings(summary.application)
-    if summary.reader:
-        yield from _reader_warnings(summary.reader, summary.failovers)
-
-
-def _application_warnings(app: ApplicationResult) -> Iterator[Caution]:
-    if failing := [request for request in app.requests if request.usual_errors]:
-        others = f" and {count(len(failing) - 1, 'other request')}" * (len(failing) > 1)
-        yield Caution(
-            f"{code(failing[0].name)}{others} already failed before the outage.",
-            "Errors of the same kind count only while a frequent request is down.",
-        )
-    if app.silence_s > app.downtime_s + 1:
-        yield Caution(
-            f"Requests were too rare to show whether the application was down for up to "
-            f"{seconds(app.silence_s)}.",
-            "Raise `--users`.",
         )
 
 

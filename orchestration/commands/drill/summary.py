@@ -5,15 +5,19 @@ from typing import Final, Literal
 
 import msgspec
 
-from orchestration.commands.drill.records import Round
+from orchestration.analysis.intervals import Result
+from orchestration.commands.drill.records import Expectation, Round
 
 SCHEMA: Final = 1
 UNOBSERVED: Final = "unobserved"
 """Takes the place of a symptom for downtime in which no attempt failed or had to wait."""
 NOT_RECOVERED: Final = "the application did not recover"
-"""The only doubt that leaves the results on the database complete."""
+NOT_CONFIRMED: Final = "the application was not seen to recover"
+NOT_OBSERVED: Final = "no request of the application showed the outage"
+APPLICATION_DOUBTS: Final = (NOT_RECOVERED, NOT_CONFIRMED, NOT_OBSERVED)
+"""The doubts that leave the results on the database complete."""
 
-Result = Literal["breached", "unknown", "passed"]
+RequestState = Literal["working", "failing", "hanging", "unconfirmed", "unchecked"]
 
 
 class OutageResult(msgspec.Struct, kw_only=True):
@@ -35,6 +39,8 @@ class OutageResult(msgspec.Struct, kw_only=True):
     unknown: int = 0
     committed: int | None = None
     is_unreplicated: bool = False
+    k: int | None = None
+    k_after: int | None = None
 
 
 class Delay(msgspec.Struct, frozen=True):
@@ -58,7 +64,7 @@ class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What the outages did to the application's requests of one name."""
+    """What the outages did to the application's requests of one kind or name."""
 
     name: str
     downtime_s: float
@@ -68,29 +74,49 @@ class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
     slowest_s: float
     is_frequent: bool
     usual_errors: list[str]
+    state: RequestState = "unconfirmed"
+    downtime_at_least_s: float = 0.0
+    downtime_at_most_s: float | None = None
+    failing_share: float | None = None
+    relapses: int = 0
+    streak: int = 0
 
 
 class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The longest downtime of a locustfile's requests, which is a lower bound unless it ended."""
+    """The longest downtime of a locustfile's requests, and the interval in which it lies."""
 
     downtime_s: float
     is_recovered: bool
     errors: int
+    downtime_at_least_s: float = 0.0
+    downtime_at_most_s: float | None = None
+    is_observed: bool = True
     is_settled: bool = True
+    stopped_users: int = 0
     silence_s: float = 0.0
     ignored_errors: int = 0
+    kinds: list[RequestResult] = []
     requests: list[RequestResult] = []
     succeeded: list[int] = []
     failed: list[int] = []
+
+    def kinds_in(self, *states: RequestState) -> list[RequestResult]:
+        return [kind for kind in self.kinds if kind.state in states]
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether requests were seen to fail or hang at the end."""
+        return bool(self.kinds_in("failing", "hanging"))
 
 
 class RequirementResult(msgspec.Struct, frozen=True, kw_only=True):
     text: str
     quantity: str
-    value: float | None
-    is_lower_bound: bool
-    at_most: float | None
-    result: Result
+    value: float | None = None
+    is_lower_bound: bool = False
+    at_least: float | None = None
+    at_most: float | None = None
+    result: Result = "unknown"
 
 
 class Timeline(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,9 +141,12 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     engine: str
     version: str
     url: str
+    expect: Expectation | None = None
+    client_setting: str = ""
     duration_s: float
     paused_s: float
     longest_pause_s: float
+    longest_gap_s: float = 0.0
     acknowledged: int = 0
     is_verified: bool
     is_check_misdirected: bool
@@ -137,6 +166,11 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     application: ApplicationResult | None = None
     requirements: list[RequirementResult] = []
     timeline: Timeline
+
+    @property
+    def has_fault(self) -> bool:
+        """Whether there was something to measure: an outage, or a fault that need not cause one."""
+        return bool(self.outages) or (self.expect == "no-failover" and self.acknowledged > 0)
 
     @property
     def unattributed(self) -> int:

@@ -7,7 +7,7 @@ from concurrent.futures import Future, wait
 from contextlib import closing
 from typing import Final, TypeVar
 
-from orchestration.commands.drill.records import Attempt, Check, Ranges, extend
+from orchestration.commands.drill.records import Attempt, Check, Ranges, Setting, extend
 from orchestration.engines.probe import MissingTableError, Probe, ProbeError, Session, Symptom
 from orchestration.histories.operation import Outcome
 
@@ -77,6 +77,18 @@ def open_leader(probe: Probe, has_ended: Callable[[], bool] = lambda: False) -> 
         session.close()
         raise
     return session
+
+
+def read_setting(session: Session, at_ns: int) -> Setting:
+    """Ask a session of `open_leader` how its server replicates."""
+    server = session.describe()
+    return Setting(
+        at_ns=at_ns,
+        server=session.server,
+        durability=server.durability,
+        replication=server.replication,
+        revealed=server.revealed,
+    )
 
 
 def exists(probe: Probe) -> bool:

@@ -1,19 +1,24 @@
 """Decides what a drill has shown: its requirements, its verdict and its exit code; pure."""
 
 import math
-from typing import NamedTuple, get_args
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import NamedTuple
 
+from orchestration.analysis.intervals import Interval, Result, compare_with_limit, worst
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.drill.reader import DRAIN_NS
-from orchestration.commands.drill.records import NS_PER_MS, DrillPlan
+from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, DrillPlan
 from orchestration.commands.drill.sentences import headline, measured_value
 from orchestration.commands.drill.summary import (
+    NOT_CONFIRMED,
+    NOT_OBSERVED,
     NOT_RECOVERED,
     UNOBSERVED,
+    ApplicationResult,
     DrillSummary,
     ReaderResult,
     RequirementResult,
-    Result,
 )
 from orchestration.config.requirements import Requirement
 from orchestration.errors import ExitCode
@@ -24,8 +29,12 @@ class _Measurement(NamedTuple):
     """A quantity in its base unit, and the range in which its true value lies."""
 
     value: float
-    least: float
-    most: float
+    interval: Interval
+
+    @staticmethod
+    def of_seconds(value_s: float, least_s: float, most_s: float) -> "_Measurement":
+        value, least, most = (round(1_000 * time_s, 0) for time_s in (value_s, least_s, most_s))
+        return _Measurement(value, Interval(least, most))
 
 
 def judge(summary: DrillSummary, plan: DrillPlan) -> None:
@@ -37,59 +46,100 @@ def judge(summary: DrillSummary, plan: DrillPlan) -> None:
         summary.losing_share_at_most = greatest_share(summary.losing_failovers, len(losses))
     tests = [_test(requirement, summary) for requirement in dict.fromkeys(plan.requirements)]
     summary.requirements = tests
-    summary.result = min((test.result for test in tests), key=get_args(Result).index, default=None)
-    summary.doubts = _doubts(summary, plan) or [
-        f"{test.text} could not be tested"
-        + f" (measured: {measured_value(test, summary)})" * (test.value is not None)
-        for test in tests
-        if test.result == "unknown"
-    ]
+    summary.result = worst(test.result for test in tests)
+    summary.doubts = [*_doubts(summary, plan)]
     on_loss = [test.result for test in tests if test.quantity in {"lost", "rpo"}]
     if summary.lost and (not on_loss or "breached" in on_loss):
         summary.verdict = "violated"
+    elif summary.doubts or any(test.result == "unknown" for test in tests):
+        summary.verdict = "unknown"
     else:
-        summary.verdict = "unknown" if summary.doubts else "valid"
+        summary.verdict = "valid"
 
 
 def conclude(summary: DrillSummary, **_: bool) -> tuple[ExitCode, str]:
     if summary.verdict == "violated":
         return ExitCode.VIOLATED, headline(summary)
-    if breached := [test for test in summary.requirements if test.result == "breached"]:
-        texts = (f"{test.text} (measured: {measured_value(test, summary)})" for test in breached)
-        return ExitCode.BREACHED, f"Not met: {series(texts)}."
+    if summary.result == "breached":
+        return ExitCode.BREACHED, f"Not met: {_requirements_with('breached', summary)}."
     if summary.doubts:
         return ExitCode.UNKNOWN, f"The result is inconclusive, because {series(summary.doubts)}."
+    if summary.result == "unknown":
+        return (
+            ExitCode.UNKNOWN,
+            f"The drill cannot decide {_requirements_with('unknown', summary)}.",
+        )
     return ExitCode.OK, ""
+
+
+def _requirements_with(result: Result, summary: DrillSummary) -> str:
+    return series(
+        f"{test.text} (measured: {measured_value(test, summary)})"
+        for test in summary.requirements
+        if test.result == result
+    )
 
 
 def downtime_at_most_s(summary: DrillSummary) -> float | None:
     """Return a bound on the downtime of both the database and the application, if there is one."""
     downtimes = filter(None, (_downtime(summary), _application("app_downtime", summary)))
-    most_ms = max((downtime.most for downtime in downtimes), default=math.inf)
+    most_ms = max((downtime.interval.most for downtime in downtimes), default=math.inf)
     return None if summary.doubts or math.isinf(most_ms) else most_ms / 1_000
 
 
-def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
-    """Return a clause for each reason why the drill does not answer its question."""
+def _doubts(summary: DrillSummary, plan: DrillPlan) -> Iterator[str]:
+    """Yield a clause for each reason why the measurements are incomplete, whatever the limits."""
     if not summary.acknowledged:
-        return ["no write was acknowledged"]
-    app, has_resumed = summary.application, all(outage.is_over for outage in summary.outages)
-    is_complete = summary.status == "complete"
-    reasons = {
-        "no outage was seen": not summary.outages and not plan.is_about_reads,
-        "the last outage did not end": not has_resumed,
-        NOT_RECOVERED: is_complete and has_resumed and app is not None and not app.is_recovered,
-        "the final check read a server that had been replaced"
-        if summary.is_check_misdirected
-        else "the final check has not been made": not summary.is_verified,
-        "the reader measured no write": summary.reader is not None and not summary.reader.writes,
-        "no request of the application succeeded beforehand": bool(
-            plan.workload and summary.outages
-        )
-        and app is None,
-        "the drill ended early": not is_complete,
-    }
-    return [reason for reason, applies in reasons.items() if applies]
+        yield "no write was acknowledged"
+        return
+    if summary.has_fault:
+        yield from _fault_doubts(summary)
+    elif not plan.is_about_reads:
+        yield "no outage was seen"
+    if summary.is_check_misdirected:
+        yield "the final check read a server that had been replaced"
+    elif not summary.is_verified:
+        yield "the final check has not been made"
+    if summary.reader and not summary.reader.writes:
+        yield "the reader measured no write"
+    if plan.workload and summary.has_fault and summary.application is None:
+        yield "no request of the application succeeded beforehand"
+    if summary.status != "complete":
+        yield "the drill ended early"
+
+
+def _fault_doubts(summary: DrillSummary) -> Iterator[str]:
+    if not all(outage.is_over for outage in summary.outages):
+        yield "the last outage did not end"
+    elif summary.status == "complete":
+        yield from _unmet_expectation(summary)
+        if summary.application:
+            yield from _application_doubts(summary.application)
+
+
+def _unmet_expectation(summary: DrillSummary) -> Iterator[str]:
+    if summary.expect == "no-failover" and summary.failovers:
+        yield "the primary changed despite --expect no-failover"
+    if summary.expect != "failover":
+        return
+    if not summary.failovers:
+        yield "the primary did not change despite --expect failover"
+        return
+    failovers_s = [outage.end_s for outage in summary.outages if outage.new_server]
+    starts_s = [round_.start_ns / NS_PER_S for round_ in summary.rounds]
+    for number, (start_s, next_s) in enumerate(pairwise([*starts_s, math.inf]), 1):
+        if not any(start_s <= at_s < next_s for at_s in failovers_s):
+            yield f"the primary did not change in round {number} despite --expect failover"
+            return
+
+
+def _application_doubts(app: ApplicationResult) -> Iterator[str]:
+    if app.is_broken:
+        yield NOT_RECOVERED
+    elif not app.is_recovered:
+        yield NOT_CONFIRMED
+    elif not app.is_observed:
+        yield NOT_OBSERVED
 
 
 def _test(requirement: Requirement, summary: DrillSummary) -> RequirementResult:
@@ -101,38 +151,46 @@ def _test(requirement: Requirement, summary: DrillSummary) -> RequirementResult:
         measured = _application(requirement.quantity, summary)
     else:
         measured = _reads(requirement.quantity, summary.reader)
-    result: Result = "unknown"
-    if measured and requirement.is_met_by(measured.least) == requirement.is_met_by(measured.most):
-        result = "passed" if requirement.is_met_by(measured.most) else "breached"
+    if measured is None:
+        return RequirementResult(text=requirement.text, quantity=requirement.quantity)
+    value, interval = measured
     return RequirementResult(
         text=requirement.text,
         quantity=requirement.quantity,
-        value=measured.value if measured else None,
-        is_lower_bound=measured is not None and measured.most > measured.value,
-        at_most=measured.most if measured and measured.most < math.inf else None,
-        result=result,
+        value=value,
+        is_lower_bound=interval.most > value,
+        at_least=interval.least,
+        at_most=interval.most if interval.most < math.inf else None,
+        result=compare_with_limit(interval, requirement.is_met_by),
     )
 
 
 def _downtime(summary: DrillSummary) -> _Measurement | None:
-    if not (outages := summary.outages):
+    if not summary.has_fault:
         return None
-    longest_s = max(outage.downtime_s for outage in outages)
+    outages = summary.outages
+    longest_s = max((outage.downtime_s for outage in outages), default=0.0)
     # While the drill did not look, the database may have been up or down.
-    least_s = max(
+    seen_s = [
         outage.downtime_s - outage.seconds_by_symptom.get(UNOBSERVED, 0.0) for outage in outages
-    )
+    ]
     most_s = max(
-        longest_s, summary.longest_pause_s, *(delay.duration_s for delay in summary.delays)
+        longest_s if outages else summary.longest_gap_s,
+        summary.longest_pause_s,
+        *(delay.duration_s for delay in summary.delays),
     )
-    is_over = outages[-1].is_over and all(delay.is_over for delay in summary.delays)
-    if summary.skipped_hosts or not is_over:
+    has_resumed = all(outage.is_over for outage in outages)
+    if (
+        summary.skipped_hosts
+        or not has_resumed
+        or not all(delay.is_over for delay in summary.delays)
+    ):
         most_s = math.inf
-    return _Measurement(*(round(1_000 * time_s, 0) for time_s in (longest_s, least_s, most_s)))
+    return _Measurement.of_seconds(longest_s, max(seen_s, default=0.0), most_s)
 
 
 def _loss(quantity: str, summary: DrillSummary) -> _Measurement | None:
-    if not summary.lost and not (summary.outages and summary.is_verified):
+    if not summary.lost and not (summary.has_fault and summary.is_verified):
         return None
     value: float = summary.lost
     most = value
@@ -144,19 +202,19 @@ def _loss(quantity: str, summary: DrillSummary) -> _Measurement | None:
         most = math.inf
         if None not in limits_s and not summary.unattributed:
             most = round(1_000 * max(filter(None, limits_s), default=0))
-    return _Measurement(value, value, most if summary.is_verified else math.inf)
+    return _Measurement(value, Interval(value, most if summary.is_verified else math.inf))
 
 
 def _application(quantity: str, summary: DrillSummary) -> _Measurement | None:
-    if not (app := summary.application) or not summary.outages:
+    if not (app := summary.application) or not summary.has_fault:
         return None
+    most_s, most_errors = math.inf, math.inf
+    if app.downtime_at_most_s is not None:
+        most_s, most_errors = app.downtime_at_most_s, app.errors + app.ignored_errors
     if quantity == "app_errors":
-        most = app.errors + app.ignored_errors if app.is_settled else math.inf
-        return _Measurement(app.errors, app.errors, most)
-    # Rare requests show only part of the time in which none succeeded.
-    most_s = max(app.downtime_s, app.silence_s) if app.is_recovered else math.inf
-    times_s = (app.downtime_s, max(app.downtime_s - summary.longest_pause_s, 0), most_s)
-    return _Measurement(*(round(1_000 * time_s, 0) for time_s in times_s))
+        return _Measurement(app.errors, Interval(app.errors, most_errors))
+    least_s = max(app.downtime_at_least_s - summary.longest_pause_s, 0)
+    return _Measurement.of_seconds(app.downtime_s, least_s, most_s)
 
 
 def _reads(quantity: str, reader: ReaderResult | None) -> _Measurement | None:
@@ -165,6 +223,7 @@ def _reads(quantity: str, reader: ReaderResult | None) -> _Measurement | None:
     value = {"stale": 100 * reader.stale / reader.writes, "visible": reader.p99_ms}.get(quantity)
     if value is not None:
         # Reads from the leader say nothing about a replica.
-        return _Measurement(value, value, math.inf if reader.on_leader == reader.writes else value)
+        most = math.inf if reader.on_leader == reader.writes else value
+        return _Measurement(value, Interval(value, most))
     waited_ms = DRAIN_NS / NS_PER_MS
-    return _Measurement(waited_ms, waited_ms, math.inf) if reader.never_visible else None
+    return _Measurement(waited_ms, Interval(waited_ms)) if reader.never_visible else None

@@ -122,6 +122,7 @@ class MongoSession:
             "; ".join(notes),
             replication=replication,
             revealed=reveal(_probe_errors()(self._command), w),
+            client_setting="the server's default w" if w is None else f"w={w or 1}",
         )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:

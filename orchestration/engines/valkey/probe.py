@@ -100,6 +100,7 @@ class ValkeySession:
             replication="synchronous" if self._address.replicas else "asynchronous",
             # The replication ID changes in a failover, so it does not identify the cluster.
             revealed=Revealed(quorum=self._address.replicas, followers=followers),
+            client_setting=wait or "no WAIT",
         )
 
     def why_unsafe(self, planned_bytes: int, /) -> str:

@@ -9,24 +9,43 @@ import msgspec
 # With this variable, Locust logs each request. It has the time of `clock_ns` that counts as zero.
 ORIGIN_VARIABLE: Final = "QUORUMETER_LOG_ORIGIN_NS"
 FILE_NAME: Final = "requests.jsonl"
+# An exception in a task is recorded as a failed request of this name.
+TASK_EXCEPTIONS: Final = "(task exceptions)"
 
 Time = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="response"):
-    """A request that has ended. ``error`` is a short code, and empty if it succeeded."""
+    """A request that has ended.
+
+    Attributes:
+        error: a short code, and empty if Locust counted a success.
+        user: tells apart the users that run at the same time.
+        redirect: the path to which the request was last redirected, if it was.
+        is_setup: whether it was sent from ``on_start`` or ``on_stop``.
+        is_checked: whether the locustfile used ``catch_response``.
+    """
 
     name: str
     start_ns: int
     end_ns: Time
     error: str = ""
+    user: int = 0
+    redirect: str = ""
+    is_setup: bool = False
+    is_checked: bool = False
 
 
 class Waiting(msgspec.Struct, frozen=True, tag="waiting"):
-    """By name, when the oldest HTTP request began that had no response at ``end_ns``."""
+    """By name, when the oldest HTTP request began that had no response at ``end_ns``.
+
+    ``running_users`` is None until all users have been started.
+    """
 
     end_ns: Time
     since_ns: dict[str, int]
+    running_users: int | None = None
+    stopped_users: int = 0
 
 
 Line = Response | Waiting

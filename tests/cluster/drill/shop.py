@@ -1,4 +1,4 @@
-"""A small application on PostgreSQL, with four ways to treat a broken connection."""
+"""A small application on PostgreSQL, with several ways to treat a broken connection."""
 
 import queue
 import threading
@@ -37,6 +37,8 @@ class Shop(ThreadingHTTPServer):
     checking: a broken connection is replaced before its use; the request fails if that does.
     retrying: a request is repeated until it succeeds.
     stuck: broken connections stay in the pool.
+    masking: like checking, but an error has status 200.
+    redirecting: like stuck, but an error leads to the login page.
 
     Attributes:
         orders: when each order was answered, and whether it succeeded.
@@ -62,7 +64,7 @@ class Shop(ThreadingHTTPServer):
     def _try_order(self):
         connection = self.pool.get()
         try:
-            if self.style in {"checking", "retrying"} and not _works(connection):
+            if self.style in {"checking", "retrying", "masking"} and not _works(connection):
                 connection = self._connect()
             connection.execute("SELECT pg_current_xact_id()")  # which a standby refuses
         except psycopg.Error:
@@ -91,15 +93,21 @@ def _works(connection):
 
 class _Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        self._respond(404)
+        self._respond(200 if self.path.startswith("/login") else 404)
 
     def do_POST(self):
-        self._respond(200 if self.path == "/login" or self.server.order() else 500)
+        if self.path == "/login" or self.server.order():
+            self._respond(200)
+        else:
+            status = {"masking": 200, "redirecting": 303}.get(self.server.style, 500)
+            self._respond(status, b'{"errors": 1}')
 
-    def _respond(self, status):
+    def _respond(self, status, body=b"{}"):
         self.send_response(status)
-        self.send_header("Content-Length", "0")
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Location", "/login?token=secret")
         self.end_headers()
+        self.wfile.write(body)
 
     def log_message(self, *_):
         pass

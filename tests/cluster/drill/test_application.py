@@ -4,6 +4,7 @@ import json
 import shutil
 import signal
 import sys
+import textwrap
 import time
 from contextlib import ExitStack
 from itertools import pairwise
@@ -15,6 +16,7 @@ from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.shop import LOCUSTFILE, POOL_SIZE, running_shop
 from tests.cluster.drill.stock_postgres import running_chain
+from tests.docs.pages import ROOT
 from tests.orchestration.engines.runbooks.stock import SECRET
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs SIGSTOP")
@@ -38,8 +40,8 @@ def servers(stack, tmp_path):
 
 @pytest.fixture
 def start(stack, servers, tmp_path):
-    def start(style, *options, host=None):
-        (locustfile := tmp_path / "locustfile.py").write_text(LOCUSTFILE)
+    def start(style, *options, host=None, users=LOCUSTFILE):
+        (locustfile := tmp_path / "locustfile.py").write_text(users)
         shop = stack.enter_context(running_shop(style, servers.address, SECRET))
         load = ("-f", locustfile, "-H", host or shop.url, "-u", 8)
         return shop, stack.enter_context(servers.drill(servers.address, *load, *options))
@@ -49,9 +51,9 @@ def start(stack, servers, tmp_path):
 
 @pytest.fixture
 def fail_over(servers, start):
-    def fail_over(style, *options):
+    def fail_over(style, *options, users=LOCUSTFILE):
         servers.make_synchronous()
-        shop, drill = start(style, "--trigger", "exit 0", "--settle", 1, *options)
+        shop, drill = start(style, "--trigger", "exit 0", "--settle", 1, *options, users=users)
         drill.wait_for_output("The trigger has finished")
         servers.crash(0)
         time.sleep(OUTAGE_S)
@@ -114,6 +116,8 @@ def test_checking_pool_fails_only_during_the_outage(fail_over):
     assert drill.wait() == 0
     assert_matches_own_log(drill, shop)
     outages = drill.summary["outages"]
+    # The promoted standby has none of its own.
+    assert (outages[0]["k"], outages[-1]["k_after"]) == (1, 0)
     assert 0 < orders_of(drill)["errors_until_s"] < outages[-1]["end_s"] - outages[0]["start_s"] + 2
 
 
@@ -132,6 +136,58 @@ def test_application_that_never_reconnects_is_a_result(fail_over):
     assert (summary["status"], summary["lost"], summary["result"]) == ("complete", 0, "unknown")
     assert not summary["application"]["is_recovered"]
     assert summary["application"]["downtime_s"] > 12
+
+
+def kinds_of(drill):
+    return {kind["name"]: kind for kind in drill.summary["application"]["kinds"]}
+
+
+def with_task(body):
+    return f"{LOCUSTFILE}\n    @task(3)\n    def other(self):\n{textwrap.indent(body, ' ' * 8)}"
+
+
+def test_errors_with_status_200_are_seen_only_with_the_guides_check(fail_over):
+    guide = (ROOT / "docs/guides/drills.md").read_text("utf-8")
+    check = guide.partition("```python\n")[2].partition("```")[0]
+    users = with_task(f"cart = id(self)\n{check}")
+    _, drill = fail_over("masking", "--require", "app_downtime<2m", users=users)
+    assert drill.wait() == 2
+    kinds = kinds_of(drill)
+    assert (kinds["POST /orders"]["state"], kinds["POST /pay"]["state"]) == ("unchecked", "working")
+    assert kinds["POST /pay"]["downtime_at_most_s"] >= OUTAGE_S
+    lines = drill.lines("application/requests.jsonl")
+    assert {line["name"] for line in lines if line.get("is_checked")} == {"POST /pay"}
+    assert {line["name"] for line in lines if line.get("is_setup")} == {"POST /login"}
+
+
+@pytest.mark.parametrize("user", ["HttpUser", "FastHttpUser"])
+def test_redirect_to_the_login_page_is_a_failure(fail_over, user):
+    _, drill = fail_over("redirecting", "--timeout", 12, users=LOCUSTFILE.replace("HttpUser", user))
+    assert drill.wait() == 2
+    assert kinds_of(drill)["POST /orders"]["failing_share"] == 1
+    lines = drill.lines("application/requests.jsonl")
+    assert {line["redirect"] for line in lines if "redirect" in line} == {"/login"}
+
+
+def test_users_that_stop_are_reported_and_leave_the_database_measured(fail_over):
+    task = with_task('if not self.client.post("/pay").ok:\n    raise StopUser')
+    _, drill = fail_over("stuck", users=f"from locust.exception import StopUser\n{task}")
+    assert drill.wait() == 2
+    summary = drill.summary
+    assert (summary["status"], summary["failovers"]) == ("complete", 1)
+    assert summary["application"]["stopped_users"] == 8
+
+
+def test_failure_of_a_standby_passes_with_users_that_start_gradually(start, servers):
+    options = ("--trigger", "exit 0", "--settle", 3, "--expect", "no-failover", "--spawn-rate", 4)
+    _, drill = start("checking", *options, "--require", "downtime<1m and lost=0 and app_errors=0")
+    drill.wait_for_output("running the trigger")
+    servers.crash(1)
+    assert drill.wait() == 0
+    lines = drill.lines("application/requests.jsonl")
+    logins_ns = [line["start_ns"] for line in lines if line.get("is_setup")]
+    assert len(logins_ns) == 8
+    assert min(logins_ns) + 10**9 / 2 < max(logins_ns) < drill.summary["rounds"][0]["start_ns"]
 
 
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGKILL"])

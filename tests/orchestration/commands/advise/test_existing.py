@@ -169,12 +169,17 @@ def test_local_failovers_are_never_the_users_downtime(reports, answer):
 def test_applications_downtime_counts(reports, is_recovered, limit, expected):
     sweep = read_run(reports.root / reports.sweep())
     manifest, summary = _read_drill(reports.root / reports.drill(1, 21))
-    application = ApplicationResult(downtime_s=32.4, is_recovered=is_recovered, errors=25)
+    application = ApplicationResult(
+        downtime_s=32.4,
+        downtime_at_most_s=32.4 if is_recovered else None,
+        is_recovered=is_recovered,
+        errors=25,
+    )
     drills = [Drill(manifest, replace(summary, application=application))]
     required = Conditions(**KNOWN | {"requirements": parse(f"outage<{limit}s", "--require")})
     assert advise([sweep], [], required, drills=drills).options[1].answer == expected
     downtime = memo_of(advise([sweep], [], Conditions(**KNOWN), drills=drills)).results["Downtime"]
-    assert (32.4 in numbers(downtime), "not recover" in downtime) == (
+    assert (32.4 in numbers(downtime), "recover" in downtime) == (
         is_recovered,
         not is_recovered,
     )
@@ -192,7 +197,9 @@ def test_inconclusive_drill_does_not_show_that_the_application_fails_to_recover(
 
 def test_downtime_of_rare_requests_is_only_a_lower_bound(sweep_and_drill):
     sweep, (manifest, summary) = sweep_and_drill
-    application = ApplicationResult(downtime_s=22, silence_s=45, is_recovered=True, errors=2)
+    application = ApplicationResult(
+        downtime_s=22, downtime_at_most_s=45, is_recovered=True, errors=2
+    )
     drills = [Drill(manifest, replace(summary, application=application))]
     for limit, expected in ((22, "missed"), (30, "unknown"), (50, "met")):
         required = Conditions(**KNOWN | {"requirements": parse(f"outage<{limit}s", "--require")})

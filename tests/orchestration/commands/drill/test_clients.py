@@ -16,7 +16,7 @@ from rich.console import Console
 from orchestration.commands.drill import monitor, reader, table, writers
 from orchestration.commands.drill.outages import OutageTracker
 from orchestration.commands.drill.records import DrillPlan, DrillRun, Reads
-from orchestration.engines.probe import MissingTableError, Probe, ProbeError, Symptom
+from orchestration.engines.probe import MissingTableError, Probe, ProbeError, ServerInfo, Symptom
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
 from tests.cluster.drill.drills import wait_for
@@ -46,6 +46,9 @@ class Database(Probe):
 class Session:
     def __init__(self, database):
         self._database, self.server = database, database.server
+
+    def describe(self):
+        return ServerInfo("postgres", "", "")
 
     def create(self):
         self._database.rows = self._database.rows or set()

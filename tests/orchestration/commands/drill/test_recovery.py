@@ -3,10 +3,13 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
+from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.recovery import MAX_NAMES, Recovery
-from orchestration.load.contract.request_log import Response, Waiting
+from orchestration.commands.drill.task_exceptions import attribute_exceptions
+from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Response, Waiting
 from tests.orchestration.commands.drill.scripted import ns
 
 # The database is down from 10 s to 15 s, and the drill ends at 100 s.
@@ -32,12 +35,25 @@ def waiting(name, since_s, until_s):
     return [Waiting(ns(at_s), {name: ns(since_s)}) for at_s in range(since_s, until_s + 1)]
 
 
-def result_of(*lines, outages_s=((START_S, RESUMED_S),)):
+def recovery_of(*lines, outages_s=((START_S, RESUMED_S),), trigger_s=None):
     outages = [Outage([(ns(start_s), ns(end_s))], "old") for start_s, end_s in outages_s]
-    recovery = Recovery(outages, settle_s=5)
-    for line in sorted([*lines, Waiting(ns(END_S), {})], key=lambda line: line.end_ns):
+    log = sorted([Waiting(ns(END_S), {}), *lines], key=lambda line: line.end_ns)
+    recovery = Recovery(Kinds(log), outages, trigger_s and ns(trigger_s), settle_s=5)
+    for line in attribute_exceptions(log):
         recovery.add(line)
-    return recovery.result()
+    return recovery
+
+
+def result_of(*lines, **options):
+    return recovery_of(*lines, **options).result()
+
+
+def bounds(result):
+    return result.downtime_at_least_s, result.downtime_at_most_s
+
+
+def about(*times_s):
+    return pytest.approx(times_s, abs=0.25)
 
 
 def named(result, name):
@@ -56,19 +72,34 @@ def test_each_frequent_request_is_down_between_its_successes(until_s):
     assert result.is_settled
 
 
-@pytest.mark.parametrize(("last_s", "is_settled"), [(60, True), (99, False)])
-def test_tail_of_errors_is_no_downtime(last_s, is_settled):
-    tail = [response("a", at_s + 0.05, "http_500") for at_s in range(16, last_s + 1)]
-    result = result_of(*down("a", 15), *tail)
-    assert (result.downtime_s, result.is_recovered, result.is_settled) == (5.1, True, is_settled)
-    assert result.requests[0].errors_until_s == pytest.approx(last_s + 0.05 - START_S)
+def tail_of_errors(last_s):
+    return [response("a", at_s + 0.05, "http_500") for at_s in range(16, last_s + 1)]
+
+
+def test_tail_of_errors_widens_the_interval():
+    result = result_of(*down("a", 15), *tail_of_errors(60))
+    assert (result.downtime_s, result.is_recovered) == (5.1, True)
+    assert bounds(result) == about(5, 50)
+    assert result.requests[0].errors_until_s == pytest.approx(50.05)
+
+
+def test_application_whose_errors_continue_has_not_recovered():
+    result = result_of(*down("a", 15), *tail_of_errors(99))
+    assert (result.is_recovered, result.is_broken, result.downtime_at_most_s) == (False, True, None)
+    assert result.kinds[0].failing_share == pytest.approx(1 / 11, abs=0.01)
+
+
+def test_error_long_after_the_recovery_is_not_part_of_the_downtime():
+    result = result_of(*down("a", 15), response("a", 60.05, "http_500"))
+    assert bounds(result) == about(5, 5)
+    assert result.errors == 51
 
 
 @given(st.sets(st.integers(1, 99)))
 def test_rare_request_does_not_inflate_the_downtime(times_s):
     rare = [response("b", at_s, "http_500" * (START_S <= at_s < RESUMED_S)) for at_s in times_s]
     result = result_of(*down("a", RESUMED_S), *rare)
-    assert (result.downtime_s, result.is_recovered) == (5.1, True)
+    assert (result.downtime_s, result.is_broken) == (5.1, False)
 
 
 @pytest.mark.parametrize(
@@ -76,19 +107,18 @@ def test_rare_request_does_not_inflate_the_downtime(times_s):
     [
         ([response("b", at_s, "http_500") for at_s in (11, 14, 61, 63)], 3),
         ([response("b", at_s, "http_500") for at_s in (11, 40, 63)], 52),
-        (waiting("b", 11, 63), 52),
+        ([*waiting("b", 11, 63), response("b", 63, took_s=52)], 52),
     ],
     ids=["not sent", "failing", "hanging"],
 )
 def test_rare_request_is_down_between_outages_only_if_it_was_seen_to_be(troubles, downtime_s):
     rare = [response("b", 2), *troubles, response("b", 80)]
     result = result_of(*steady("a"), *rare, outages_s=[(START_S, RESUMED_S), (60, 65)])
-    assert result.downtime_s == pytest.approx(downtime_s, abs=0.02)
+    assert result.downtime_s == pytest.approx(downtime_s, abs=0.03)
 
 
-@pytest.mark.parametrize("broken_s", [STEP_S, 5])
-def test_request_that_already_failed_is_not_down(broken_s):
-    broken = [*steady("b", end_s=broken_s), *steady("b", broken_s, error="http_404")]
+def test_request_that_always_failed_is_not_down():
+    broken = steady("b", error="http_404")
     result = result_of(*down("a", RESUMED_S), *broken)
     assert (result.downtime_s, result.errors, result.is_settled) == (5.1, 50, True)
     assert named(result, "b").usual_errors == ["http_404"]
@@ -106,15 +136,100 @@ def test_request_that_hangs_to_the_end_has_not_recovered():
     assert named(result, "a").downtime_s == 0
 
 
-def test_request_is_down_while_all_users_wait_for_another():
+def test_request_may_be_down_while_all_users_wait_for_another():
     lines = [line for name in "ab" for line in (*steady(name, end_s=START_S), *steady(name, 40))]
-    result = result_of(*lines, *waiting("a", START_S, 39))
-    assert [request.downtime_s for request in result.requests] == [30.1, 30.1]
+    result = result_of(*lines, *waiting("a", START_S, 39), response("a", 39.99, took_s=30))
+    assert bounds(named(result, "a")) == about(30, 30)
+    assert bounds(named(result, "b")) == about(0, 30)
 
 
 def test_request_that_was_always_slow_does_not_hang():
     slow = [response("b", at_s, took_s=7) for at_s in range(8, END_S, 8)]
     assert result_of(*steady("a"), *slow).downtime_s == 0
+
+
+def test_slow_request_that_is_first_sent_in_the_outage_does_not_hang():
+    slow = [response("b", at_s, took_s=3) for at_s in range(16, END_S, 4)]
+    result = result_of(*down("a", RESUMED_S), *slow)
+    assert (result.is_recovered, named(result, "b").downtime_s) == (True, 0)
+
+
+def test_request_that_hangs_beside_successes_has_not_recovered():
+    recovery = recovery_of(*down("a", RESUMED_S), *waiting("a", START_S, END_S))
+    assert recovery.is_worth_waiting()
+    assert (recovery.result().is_broken, recovery.result().downtime_at_most_s) == (True, None)
+
+
+def test_endless_stream_does_not_hang():
+    assert result_of(*down("a", RESUMED_S), *waiting("GET /events", 1, END_S)).is_recovered
+
+
+def test_usual_error_that_becomes_common_is_a_failure():
+    errors = [response("a", step / 10 + 0.05, "http_500") for step in (20, *range(150, 1_000))]
+    assert result_of(*down("a", RESUMED_S), *errors).is_broken
+
+
+def test_errors_after_the_trigger_are_not_usual():
+    early = [*steady("a", end_s=6), *steady("a", 6, 15, "http_500"), *steady("a", 15)]
+    assert bounds(result_of(*early, trigger_s=5)) == about(9, 9)
+
+
+@pytest.mark.parametrize(
+    ("other", "is_bounded"),
+    [
+        ([response("POST /login", 0.5)], True),
+        ([replace(response("POST /login", 3), is_setup=True)], True),
+        ([response("POST /pay", 3)], False),
+        (steady("GET /health"), True),
+        (steady("POST /graphql"), False),
+        ([replace(line, is_checked=True) for line in steady("POST /queue")], True),
+        (steady("POST /pay", error="http_401"), False),
+    ],
+    ids=["first", "on_start", "not sent again", "health", "masked", "checked", "never works"],
+)
+def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
+    recovery = recovery_of(*down("a", RESUMED_S), *other)
+    assert (recovery.result().downtime_at_most_s is not None) is is_bounded
+    assert not recovery.result().is_broken
+    assert not recovery.is_worth_waiting()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_broken"),
+    [
+        ("", "/welcome", True),
+        ("/orders/17", "/orders/18", False),
+        ("/posts/first", "/posts/second", False),
+        ("/orders/17", "/users/sign_in", True),
+        ("/login", "/login", False),
+    ],
+)
+def test_new_destination_of_a_redirect_is_an_error(before, after, is_broken):
+    lines = [replace(line, redirect=before) for line in steady("a", end_s=START_S)]
+    lines += [replace(line, redirect=after) for line in steady("a", START_S)]
+    assert result_of(*lines).is_broken is is_broken
+
+
+def test_user_whose_tasks_keep_raising_has_not_recovered():
+    lines = [response("a", 12.05, "http_500")]
+    lines += [response(TASK_EXCEPTIONS, at_s, "KeyError") for at_s in range(13, END_S)]
+    result = result_of(*down("a", RESUMED_S), *(replace(line, user=1) for line in lines))
+    assert [kind.name for kind in result.kinds_in("failing")] == [TASK_EXCEPTIONS]
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [
+        ("POST /bills/7/pay", "POST /bills/*/pay"),
+        ("GET /v2/step1?do=buy&item=a1f3", "GET /v2/step1?do=buy&item=*"),
+        ("GET /users/zoe", "GET /users/*"),
+        ("GET /users/me", "GET /users/me"),
+        ("PUT /users/zoe", "PUT /users/zoe"),
+    ],
+)
+def test_names_that_differ_in_an_id_are_one_kind(name, kind):
+    log = [response(f"GET /users/{user}", 1) for user in [*"abcdefghij", *["me"] * 10]]
+    assert Kinds(log).kind_of(name) == kind
 
 
 def test_names_are_limited():

@@ -50,7 +50,7 @@ def test_ordinary_answer_is_short_and_has_a_table_only_for_several_outages(tmp_p
     document = document_of(run)
     assert bool(document.table) == (outages > 1)
     assert document.chart.name == ("timeline" if outages else "visibility")
-    assert len(media.printed(replace(document, table=None), 80).split()) <= 80
+    assert len(media.printed(replace(document, table=None), 80).split()) <= 100
     page = re.sub(r"(?s)<(style|script|table|details|svg)\b.*?</\1>", "", media.page(document))
     assert len(Parsed(page).text.split()) <= 350
 
@@ -76,15 +76,15 @@ def test_drill_passes_only_if_the_application_recovers(tmp_path, until_s, requir
     document = document_of(run)
     assert document.judgements[0].tone == tone
     if not code:
-        assert len(media.printed(replace(document, table=None), 80).split()) <= 80
+        assert len(media.printed(replace(document, table=None), 80).split()) <= 100
 
 
 @pytest.mark.parametrize(
-    ("until_s", "step_s", "is_marked"), [(12, 0.1, False), (12, 1, True), (99, 0.1, True)]
+    ("until_s", "step_s", "shown"),
+    [(12, 0.1, "6.10 s"), (12, 1, "4.99 to 7.01 s"), (99, 0.1, "at least 21.9 s")],
 )
-def test_lower_bound_is_explained_only_where_it_occurs(tmp_path, until_s, step_s, is_marked):
-    table = document_of(with_application(tmp_path, until_s, step_s)).table
-    assert (">" in table.rows[0][1], ">" in table.caption) == (is_marked, is_marked)
+def test_downtime_is_a_range_if_its_ends_differ(tmp_path, until_s, step_s, shown):
+    assert results_of(with_application(tmp_path, until_s, step_s))["App downtime"].value == shown
 
 
 def test_each_requirement_is_beside_its_value(tmp_path):

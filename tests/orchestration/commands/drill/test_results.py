@@ -222,7 +222,10 @@ def test_loss_without_a_final_check_is_not_called_a_lower_bound(summary_of):
     assert "at least" not in summary.sentence
     assert "unknown (10 of 121" in summary.sentence
     assert measured_value(summary.requirements[0], summary) == "10 so far"
-    assert conclude(summary) == (1, "A check during the drill did not find 10 acknowledged writes.")
+    assert conclude(summary) == (
+        1,
+        "A check during the drill did not find 10 acknowledged writes, spanning 0.45 s.",
+    )
 
 
 def test_server_that_only_responds_late_is_not_taken_for_the_leader(tmp_path):

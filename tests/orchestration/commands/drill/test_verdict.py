@@ -3,14 +3,18 @@
 import pytest
 from msgspec.structs import replace
 
+from orchestration.commands.drill.records import Setting
 from orchestration.commands.drill.results import summarise
-from orchestration.commands.drill.sentences import headline
+from orchestration.commands.drill.sentences import headline, warnings
 from orchestration.commands.drill.summary import NOT_RECOVERED, ApplicationResult
-from orchestration.commands.drill.verdict import downtime_at_most_s, judge
+from orchestration.commands.drill.verdict import conclude, downtime_at_most_s, judge
 from orchestration.config.custom_workload import CustomWorkload
-from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
+from orchestration.engines.revealed import Revealed
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
 
-RECOVERED = ApplicationResult(downtime_s=30.0, is_recovered=True, errors=5)
+RECOVERED = ApplicationResult(
+    downtime_s=30.0, downtime_at_least_s=30.0, downtime_at_most_s=30.0, is_recovered=True, errors=5
+)
 
 
 def judged(folder, require="", *, pause_s=0.0, status="complete", **changes):
@@ -28,12 +32,12 @@ def judged(folder, require="", *, pause_s=0.0, status="complete", **changes):
         ("app_errors<5", {}, "breached"),
         ("app_errors<=5", {"ignored_errors": 1}, "unknown"),
         ("app_errors<=6", {"ignored_errors": 1}, "passed"),
-        ("app_errors<=99", {"is_settled": False}, "unknown"),
-        ("app_errors<5", {"is_settled": False}, "breached"),
+        ("app_errors<=99", {"downtime_at_most_s": None}, "unknown"),
+        ("app_errors<5", {"downtime_at_most_s": None}, "breached"),
         ("app_downtime<=30s", {}, "passed"),
         ("app_downtime<30s", {}, "breached"),
-        ("app_downtime<=30s", {"silence_s": 31.0}, "unknown"),
-        ("app_downtime<=99s", {"is_recovered": False}, "unknown"),
+        ("app_downtime<=30s", {"downtime_at_most_s": 31.0}, "unknown"),
+        ("app_downtime<=99s", {"downtime_at_most_s": None}, "unknown"),
         ("app_downtime<29s", {"pause_s": 1.0}, "breached"),
         ("app_downtime<=29s", {"pause_s": 1.0}, "unknown"),
         ("app_downtime<1s", {"pause_s": 40.0}, "unknown"),
@@ -75,9 +79,74 @@ def test_downtime_of_a_finished_outage_is_exact(tmp_path):
     assert not test.is_lower_bound
 
 
-def test_undecided_requirement_is_a_doubt_with_the_measured_range(tmp_path):
-    (doubt,) = judged(tmp_path, "app_errors<7", ignored_errors=3).doubts
-    assert "5 to 8" in doubt
+def test_undecided_requirement_casts_no_doubt_on_the_measurements(tmp_path):
+    summary = judged(tmp_path, "app_errors<7", ignored_errors=3)
+    assert (summary.doubts, summary.verdict, downtime_at_most_s(summary)) == ([], "unknown", 30)
+    exit_code, message = conclude(summary)
+    assert exit_code == 2
+    assert "5 to 8" in message
+
+
+RESTART = Incident(successor="same")
+
+
+@pytest.mark.parametrize(
+    ("incidents", "expect", "exit_code"),
+    [
+        ([Incident()], "failover", 0),
+        ([RESTART], "failover", 2),
+        ([Incident(), RESTART], "failover", 2),
+        ([RESTART], None, 0),
+        ([], None, 2),
+        ([], "no-failover", 0),
+        ([RESTART], "no-failover", 0),
+        ([Incident((("timed_out", 9),), "same")], "no-failover", 99),
+        ([Incident()], "no-failover", 2),
+        ([Incident(lost_s=0.5)], "no-failover", 1),
+    ],
+)
+def test_expectation_decides_which_outages_count(tmp_path, incidents, expect, exit_code):
+    run = Simulation(incidents).save(tmp_path, trigger="fault", require="downtime<5s and lost=0")
+    manifest = replace(run.manifest, plan=replace(run.manifest.plan, expect=expect))
+    assert conclude(summarise(replace(run, manifest=manifest)))[0] == exit_code
+
+
+@pytest.mark.parametrize(
+    ("readings", "k"),
+    [
+        ([], None),
+        ([Revealed(quorum=0, followers=1)], 0),
+        ([Revealed(followers=0)], 0),
+        ([Revealed(quorum=0, followers=1), Revealed(quorum=1, followers=1)], 1),
+    ],
+    ids=["not read", "turned off", "no follower left", "restored"],
+)
+def test_each_outage_has_the_last_k_that_was_read_before_it(tmp_path, readings, k):
+    simulation = Simulation([Incident(), Incident()])
+    run = simulation.save(tmp_path, revealed={"quorum": 1, "followers": 2})
+    first = simulation.truths[0]
+    stale = first.old_server, Revealed(quorum=2)
+    for server, revealed in [*((first.new_server, reading) for reading in readings), stale]:
+        run.add(
+            Setting(at_ns=ns(7), server=server, durability="", replication=None, revealed=revealed)
+        )
+    summary = summarise(run)
+    assert [(outage.k, outage.k_after) for outage in summary.outages] == [(1, k), (k, None)]
+    assert bool([*warnings(summary)]) is (k == 0)
+
+
+@pytest.mark.parametrize(
+    ("manifest", "setting"),
+    [
+        ({"client_setting": "w=majority"}, "w=majority"),
+        ({"durability": "WAIT 1 after each write; appendonly no"}, "WAIT 1"),
+    ],
+)
+def test_headline_says_whose_writes_were_checked(tmp_path, manifest, setting):
+    run = Simulation([Incident(steady_s=15)], warmup_s=6).save(tmp_path, **manifest)
+    text = headline(summarise(add_application(run, {"POST /orders": (6, 8)})))
+    assert f"drill's writes ({setting})" in text
+    assert "application's writes were not checked" in text
 
 
 @pytest.mark.parametrize(("application", "verdict"), [(RECOVERED, "valid"), (None, "unknown")])

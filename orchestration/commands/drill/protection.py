@@ -1,0 +1,53 @@
+"""Finds the write quorum that was in effect before and after each outage; pure."""
+
+import math
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from orchestration.commands.drill.outages import Outage
+from orchestration.commands.drill.records import DrillManifest, Setting
+
+# Up to version 0.4.0, only the description of the durability had the client's setting.
+_RELEASED_CLIENT_SETTING: Final = re.compile(r"\bw=\w+|no WAIT|WAIT \d+|WAITAOF \d+ \d+")
+
+
+def client_setting(manifest: DrillManifest) -> str:
+    if manifest.client_setting is not None:
+        return manifest.client_setting
+    match = _RELEASED_CLIENT_SETTING.search(manifest.durability)
+    return match[0] if match else ""
+
+
+def initial_quorum(manifest: DrillManifest) -> int | None:
+    """Version 0.3.0 recorded only whether replication was asynchronous."""
+    return 0 if manifest.replication == "asynchronous" else manifest.revealed.quorum
+
+
+def quorums(
+    manifest: DrillManifest, settings: Sequence[Setting], outages: Sequence[Outage]
+) -> list[int | None]:
+    """Return k at the start, and after each outage; None where it is not known.
+
+    The last reading before the next outage counts, because a manager such as Patroni needs some
+    time to make a new primary synchronous.
+    """
+    found = [initial_quorum(manifest)]
+    next_starts_ns = [*(outage.start_ns for outage in outages[1:]), math.inf]
+    for outage, until_ns in zip(outages, next_starts_ns, strict=False):
+        leader = outage.new_server or outage.old_server
+        readings = [
+            setting
+            for setting in settings
+            if setting.server == leader and outage.end_ns <= setting.at_ns <= until_ns
+        ]
+        found.append(_quorum(readings[-1], manifest) if readings else None)
+    return found
+
+
+def _quorum(setting: Setting, manifest: DrillManifest) -> int | None:
+    # The server has just acknowledged a write, so it cannot have waited for a missing follower.
+    has_lost_followers = setting.revealed.followers == 0 and bool(manifest.revealed.followers)
+    if setting.replication == "asynchronous" or has_lost_followers:
+        return 0
+    return setting.revealed.quorum
