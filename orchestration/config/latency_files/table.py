@@ -14,6 +14,7 @@ FORMATS: Final = (
     "Pass the output of ping, fping or psping, a CSV file with a header such as rtt_ms, or a file "
     "with one number per line."
 )
+MAX_TITLE_LINES: Final = 20
 
 
 class _Unit(NamedTuple):
@@ -65,7 +66,53 @@ class _Row(NamedTuple):
 
 def read_table(lines: Sequence[str]) -> Samples:
     """Return the times in the only column, or in the one whose header names a latency."""
-    rows = _rows(lines)
+    numbered = [
+        (number, line)
+        for number, line in enumerate(lines, start=1)
+        if line.strip() and not _is_comment(line.strip())
+    ]
+    title_lines = _count_title_lines(numbered)
+    samples = _read_rows(_rows(numbered[title_lines:]))
+    if not title_lines:
+        return samples
+    samples.skipped.append(f"{count(title_lines, 'line')} above the header")
+    _, header = numbered[title_lines]
+    for _, line in numbered[:title_lines]:
+        if _units_in(line) - {_MILLISECONDS} and not _UNITS.keys() & _words(header):
+            samples.warnings.append(
+                f"The unit in the title {quoted(line)} was ignored. If it is the unit of the "
+                "times, name it in the header, as in rtt_us."
+            )
+    return samples
+
+
+def _count_title_lines(numbered: Sequence[tuple[int, str]]) -> int:
+    """Return the number of lines above the first header; 0 if there is no header."""
+    for index, (_, line) in enumerate(numbered[: MAX_TITLE_LINES + 1]):
+        if _VALUE.fullmatch(line.strip()):
+            break  # a time must never be skipped as a title
+        if _starts_with_header(numbered[index : index + MAX_TITLE_LINES]):
+            return index
+    return 0
+
+
+def _starts_with_header(numbered: Sequence[tuple[int, str]]) -> bool:
+    """Whether the first line names a column of times, and the next row is data that fits it."""
+    try:
+        header, row, *_ = _rows(numbered)
+    except (UnreadableError, ValueError):  # a title need not be valid CSV, nor have a row below it
+        return False
+    if header.line != numbered[0][0] or not _is_header(header.cells):
+        return False
+    words = set(_words(" ".join(header.cells)))
+    if words <= _UNITS.keys():
+        return False  # a row of units does not say which column to read
+    names_times = any(words & wanted for wanted in _COLUMN_WORDS)
+    is_data = any(_VALUE.fullmatch(cell) or _MISSING.fullmatch(cell) for cell in row.cells)
+    return names_times and is_data and len(row.cells) <= len(header.cells)
+
+
+def _read_rows(rows: list[_Row]) -> Samples:
     if not rows:
         return Samples("an empty file")
     header = rows.pop(0).cells if _is_header(rows[0].cells) else []
@@ -91,12 +138,7 @@ def read_table(lines: Sequence[str]) -> Samples:
     return samples
 
 
-def _rows(lines: Sequence[str]) -> list[_Row]:
-    numbered = [
-        (number, line)
-        for number, line in enumerate(lines, start=1)
-        if line.strip() and not _is_comment(line.strip())
-    ]
+def _rows(numbered: Sequence[tuple[int, str]]) -> list[_Row]:
     if not numbered:
         return []
     texts = [line.strip(" ") for _, line in numbered]
@@ -153,14 +195,18 @@ def _words(title: str) -> list[str]:
     return re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z]{2})(?=[A-Z])", " ", title).casefold())
 
 
-def _unit_of(title: str) -> _Unit | None:
-    """Return the unit in a header. A short word such as "us" is one only at the end."""
+def _units_in(title: str) -> set[_Unit]:
+    """A short word such as "us" is a unit only at the end."""
     words = _words(title)
-    units = {
+    return {
         _UNITS[word]
         for index, word in enumerate(words, start=1)
         if word in _UNITS and (index == len(words) or word not in {"s", "us", "ns"})
     }
+
+
+def _unit_of(title: str) -> _Unit | None:
+    units = _units_in(title)
     if len(units) > 1:
         raise UnreadableError(f"names two units in its header, {quoted(title)}. Keep only one.")
     return next(iter(units), None)
