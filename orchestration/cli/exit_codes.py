@@ -14,6 +14,7 @@ from collections.abc import Callable
 import click
 
 from orchestration.errors import ExitCode, QuorumeterError, UsageError, of_signal
+from orchestration.input_files import FileLimitError, why_unreadable
 from orchestration.installation import command_to_install
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.terminal import is_reader_gone, prepare_streams, print_problem
@@ -42,6 +43,8 @@ def _report_error(problem: BaseException, *, is_debug: bool) -> int:
     if isinstance(problem, MemoryError):
         _clear_frames(problem)
         problem = QuorumeterError("Out of memory. Close other programs, or use a smaller input.")
+    if isinstance(problem, FileLimitError):
+        problem = UsageError(why_unreadable(problem.filename, problem))
     if isinstance(problem, ModuleNotFoundError) and problem.name == "hdrh":
         problem = UsageError(
             "This command needs hdrhistogram, which must be compiled on Linux on ARM. Install a C "
@@ -82,7 +85,8 @@ def _report_os_error(problem: OSError) -> int:
     if problem.filename is None and is_reader_gone(problem):
         return ExitCode.OK
     prefix = "" if problem.filename is None else f"{problem.filename}: "
-    print_problem(f"{prefix}{problem.strerror or problem}.")
+    remedies = getattr(problem, "__notes__", [])
+    print_problem(" ".join([f"{prefix}{problem.strerror or problem}.", *remedies]))
     return ExitCode.IO
 
 

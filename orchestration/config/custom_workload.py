@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 from orchestration.engines.engine import Engine
 from orchestration.errors import UsageError, bad_value
+from orchestration.input_files import LOCUSTFILE, PGBENCH_SCRIPT, FileKind, read_bytes
 from orchestration.load.contract.passwords import SECRET_PARAMETER, has_password
 from orchestration.text import series
 
@@ -69,6 +70,10 @@ class CustomWorkload:
         return tuple(name for name in names if Path(name).is_absolute())
 
     @property
+    def file_kind(self) -> FileKind:
+        return PGBENCH_SCRIPT if self.kind == "pgbench" else LOCUSTFILE
+
+    @property
     def name(self) -> str:
         """The file's name without its folder, also if another system wrote the path."""
         paths = [self.path] if self.kind == "pgbench" else self.path.split(",")
@@ -77,7 +82,7 @@ class CustomWorkload:
     def finds_new_cluster(self) -> bool:
         """Whether the load can reach a cluster that Quorumeter starts."""
         return self.kind != "locust" or any(
-            URL_VARIABLE.encode() in Path(path).read_bytes() for path in self.files
+            URL_VARIABLE.encode() in read_bytes(Path(path), LOCUSTFILE) for path in self.files
         )
 
     @property

@@ -33,12 +33,12 @@ from orchestration.config.target import parse_target
 from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
+from orchestration.input_files import SCENARIO, read_bytes
 from orchestration.load.contract.passwords import has_password
 from orchestration.system.encoding import to_utf8
 from orchestration.text import count, series
 
 SHIPPED = Path(__file__).with_name("shipped")
-MAX_FILE_BYTES = 64 * 1024
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 # tomllib needs time and memory quadratic in the number of parts of a dotted key.
 _DEEP_KEY = re.compile(r"(?:\.[^.,=\n]++){200}")
@@ -74,11 +74,7 @@ def _find(name_or_path: str) -> tuple[str, str]:
             )
         return f"{name_or_path}.toml", shipped.read_text(encoding="utf-8")
     try:
-        if path.stat().st_size > MAX_FILE_BYTES:
-            raise UsageError(
-                f"{path} is larger than {MAX_FILE_BYTES:,} bytes, the limit for a scenario file."
-            )
-        return str(path), to_utf8(path.read_bytes()).decode().replace("\r\n", "\n")
+        return str(path), to_utf8(read_bytes(path, SCENARIO)).decode().replace("\r\n", "\n")
     except OSError as problem:
         raise UsageError(
             f"Cannot read the scenario file {path}: {problem.strerror}. Check the path."

@@ -5,9 +5,26 @@ An error never repeats the address, which may contain a password in an unrecogni
 
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from orchestration.errors import UsageError
+from orchestration.input_files import (
+    CERTIFICATE,
+    CREDENTIALS,
+    FileKind,
+    FileLimitError,
+    check_file,
+    why_unreadable,
+)
+
+# The URL parameters that name a file, which the client library would read without any limit.
+_FILE_PARAMETERS = {
+    "passfile": CREDENTIALS,
+    **dict.fromkeys(("sslcert", "sslkey", "sslrootcert", "sslcrl"), CERTIFICATE),
+    **dict.fromkeys(("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"), CERTIFICATE),
+    **dict.fromkeys(("tlscafile", "tlscertificatekeyfile", "tlscrlfile"), CERTIFICATE),
+}
 
 
 def scheme_of(address: str) -> str:
@@ -65,6 +82,8 @@ def check_parameters(
     for key, value in parse_qsl(query, keep_blank_values=True):
         values = supported.get(key.lower())
         if values is not None and (not values or value.lower() in map(str.lower, values)):
+            if kind := _FILE_PARAMETERS.get(key.lower()):
+                check_named_file(key, value, kind)
             continue
         # A word without a value could be the rest of a secret.
         shown = f"the URL parameter {key}" if value else "a URL parameter without a value"
@@ -74,3 +93,13 @@ def check_parameters(
                 "remove it."
             )
         raise UsageError(f"{option}: {shown} is not supported for {engine}. Remove it.")
+
+
+def check_named_file(parameter: str, path: str, kind: FileKind) -> None:
+    """Refuse an oversized file. Whether a missing one matters is up to the client library."""
+    try:
+        check_file(Path(path), kind)
+    except FileLimitError as error:
+        raise UsageError(why_unreadable(f"the file in {parameter}", error)) from None
+    except (OSError, ValueError):
+        return

@@ -21,9 +21,10 @@ import psutil
 
 from orchestration.engines import released_journal as released
 from orchestration.engines.registry import find
-from orchestration.engines.state import replace_file, state_folder
+from orchestration.engines.state import make_folder, replace_file, state_folder
 from orchestration.engines.status import Node
 from orchestration.errors import ClusterError, QuorumeterError
+from orchestration.input_files import STATE, read_bytes
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 from orchestration.text import count
@@ -111,7 +112,8 @@ def record_nodes(engine: str, nodes: Iterable[Node]) -> None:
 
 
 def forget_nodes() -> None:
-    path_of(f"process {os.getpid()}").unlink(missing_ok=True)
+    with suppress(OSError):  # it must not hide why `record_nodes` failed
+        path_of(f"process {os.getpid()}").unlink()
 
 
 def record_table(table: DrillTable) -> None:
@@ -121,7 +123,7 @@ def record_table(table: DrillTable) -> None:
 
 def recorded_table(name: str) -> DrillTable | None:
     try:
-        return msgspec.convert(json.loads(table_path(name).read_bytes()), DrillTable)
+        return msgspec.convert(json.loads(read_bytes(table_path(name), STATE)), DrillTable)
     except (OSError, ValueError, RecursionError):
         return None
 
@@ -137,7 +139,7 @@ def table_path(name: str) -> Path:
 @contextmanager
 def lock_table(name: str, timeout_s: float = 0) -> Iterator[bool]:
     """Yield whether this process got the table's lock, which is released if it is killed."""
-    state_folder().mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_folder(state_folder())
     path = table_path(name).with_suffix(".lock")
     with ExitStack() as stack:
         try:
@@ -221,7 +223,7 @@ def _reconnect(entry: Entry, messages: list[str]) -> dict[str, str]:
 def _read(path: Path) -> Entry | None:
     """Return None for a damaged entry too, because that must not block a cluster."""
     try:
-        return msgspec.json.decode(released.upgrade(path.name, path.read_bytes()), type=Entry)
+        return msgspec.json.decode(released.upgrade(path.name, read_bytes(path, STATE)), type=Entry)
     except (OSError, ValueError, RecursionError, msgspec.MsgspecError):
         return None
 

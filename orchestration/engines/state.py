@@ -1,8 +1,9 @@
 """The state folder, in which a command leaves files for later commands."""
 
+import errno
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -11,9 +12,14 @@ import msgspec
 import platformdirs
 
 from orchestration.errors import ClusterError
+from orchestration.input_files import STATE, read_bytes
 from orchestration.system import files
 
 FOLDER_VARIABLE = "QUORUMETER_STATE_DIR"
+_REMEDY = f"Set {FOLDER_VARIABLE} to a folder that you can write to."
+# The state folder of a user without a home. No file can exist in it, so commands that only look
+# for state find none, and still work.
+_NO_FOLDER = Path(os.devnull, "quorumeter")
 
 T = TypeVar("T")
 
@@ -22,7 +28,14 @@ def state_folder() -> Path:
     named = os.environ.get(FOLDER_VARIABLE)
     if named:
         return Path(named).absolute()
-    return platformdirs.user_state_path("quorumeter", appauthor=False)
+    try:
+        folder = platformdirs.user_state_path("quorumeter", appauthor=False)
+        folder = folder.expanduser()  # older versions of platformdirs leave ~ if there is no home
+        with suppress(FileNotFoundError):
+            folder.stat()  # the home may be another user's
+    except (RuntimeError, PermissionError, NotADirectoryError):
+        return _NO_FOLDER
+    return folder
 
 
 class StateFile:
@@ -46,7 +59,7 @@ class StateFile:
         Raises:
             ClusterError: Another command has the lock; this does not wait.
         """
-        _make_folder(self.path.parent)
+        make_folder(self.path.parent)
         try:
             with self._lock:
                 yield
@@ -63,8 +76,8 @@ class StateFile:
             ClusterError: The file is damaged, which ``decode`` reports as a `ValueError`.
         """
         try:
-            text = self.path.read_bytes()
-        except FileNotFoundError:
+            text = read_bytes(self.path, STATE)
+        except (FileNotFoundError, NotADirectoryError):
             return None
         try:
             return decode(text)
@@ -84,10 +97,16 @@ class StateFile:
 
 def replace_file(path: Path, content: bytes) -> None:
     """Write a file of the state folder atomically. Only the user can read it."""
-    _make_folder(path.parent)
+    make_folder(path.parent)
     files.replace_file(path, content, mode=0o600)
 
 
-def _make_folder(folder: Path) -> None:
+@files.suggesting(_REMEDY)
+def make_folder(folder: Path) -> None:
+    """Create the state folder or a folder in it, and check that it is writable."""
+    if folder.is_relative_to(_NO_FOLDER):
+        raise FileNotFoundError(errno.ENOENT, "Your home folder is missing or inaccessible")
     # Private, since `down` stops the processes that a file in it names.
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if not os.access(folder, os.W_OK):
+        raise PermissionError(errno.EACCES, "The folder is not writable", str(folder))

@@ -13,9 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from orchestration import input_files
 from orchestration.histories import jepsen
 from orchestration.histories.edn import read_edn
 from orchestration.histories.operation import History, HistoryError, Operation, excerpt
+from orchestration.input_files import HISTORY, join_chunks, within_limits
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -25,6 +27,7 @@ SCHEMA = 1
 STDIN: Final = Path("-")
 _GZIP = b"\x1f\x8b"
 _GZIP_BITS = 16 + zlib.MAX_WBITS
+_GZIP_PIECE_BYTES = 4096  # expands to at most 4 MiB
 CUT = "the file contains a truncated operation, which was skipped"
 
 
@@ -34,10 +37,11 @@ def read_history(path: Path) -> list[Operation]:
 
 def read(path: Path) -> History:
     """Read a file, or standard input if it is called ``-``."""
-    data = sys.stdin.buffer.read() if path == STDIN else path.read_bytes()
     try:
-        data, is_cut = _unzipped(data)
+        data, is_cut = _unzipped(_read_bytes(path), path)
         return _with_cut(parse(data), is_cut=is_cut)
+    except input_files.FileLimitError as error:
+        raise HistoryError(input_files.why_unreadable(path, error)) from error
     except zlib.error as error:
         raise HistoryError(f"Cannot read {path}: its gzip data is damaged ({error}).") from error
     except HistoryError as error:
@@ -51,16 +55,39 @@ def _with_cut(history: History, *, is_cut: bool) -> History:
     return history._replace(notes=notes)
 
 
-def _unzipped(data: bytes) -> tuple[bytes, bool]:
+def _read_bytes(path: Path) -> bytes:
+    if path != STDIN:
+        return input_files.read_bytes(path, HISTORY)
+    return join_chunks(within_limits(input_files.chunks_of(sys.stdin.buffer), path, HISTORY))
+
+
+def _unzipped(data: bytes, path: Path) -> tuple[bytes, bool]:
     """The content of a file, and whether its end is missing, such as after a crash."""
     if not data.startswith(_GZIP):
         return data, False
-    parts, is_cut = [], False
-    while data.startswith(_GZIP):  # several files may have been appended to each other
-        member = zlib.decompressobj(_GZIP_BITS)
-        parts.append(member.decompress(data))
-        data, is_cut = member.unused_data, not member.eof
-    return b"".join(parts), is_cut
+    content = _GzipContent(data)
+    # A small file can expand beyond the memory, so a first pass only checks the limits.
+    for _ in within_limits(content, path, HISTORY):
+        pass
+    return join_chunks(content), content.is_cut
+
+
+class _GzipContent:
+    """The chunks of a gzip file's content. Unlike `gzip`, it ignores what follows the content."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self.is_cut = False
+
+    def __iter__(self) -> Iterator[bytes]:
+        data, offset = self._data, 0
+        while data.startswith(_GZIP, offset):  # several files may have been appended to each other
+            member = zlib.decompressobj(_GZIP_BITS)
+            while not member.eof and offset < len(data):
+                piece = data[offset : offset + _GZIP_PIECE_BYTES]
+                yield member.decompress(piece)
+                offset += len(piece) - len(member.unused_data)
+            self.is_cut = not member.eof
 
 
 _MARK = b"\xef\xbb\xbf"
@@ -75,6 +102,13 @@ _HEAD_BYTES = 4096
 
 
 def parse(data: bytes) -> History:
+    try:
+        return _parse_any_format(data)
+    except RecursionError:
+        raise HistoryError("its brackets are nested too deeply") from None
+
+
+def _parse_any_format(data: bytes) -> History:
     # A machine that crashed may have left zeros at the end.
     data = data.removeprefix(_MARK).rstrip(b"\0")
     if _EMPTY.match(data):

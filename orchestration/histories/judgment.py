@@ -203,7 +203,7 @@ def parse_value(text: str) -> Value:
     """Parse a command-line value: an integer, or a string with or without quotes."""
     try:
         value = json.loads(text)
-    except ValueError:
+    except (ValueError, RecursionError):
         return text
     return value if isinstance(value, str) or type(value) is int else text
 

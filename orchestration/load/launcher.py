@@ -26,6 +26,7 @@ from locust.runners import WorkerNode
 from locust.user.task import filter_tasks_by_tags
 from locust.user.users import PytestUser
 
+from orchestration.input_files import LOCUSTFILE, check_file, why_unreadable
 from orchestration.load import file_settings, hooks
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.locustfile import (
@@ -91,6 +92,11 @@ class Launch:
         return users, {}, tasks, None
 
     def _import(self, files: list[str], path: Path) -> tuple[UserClasses, Any, Any, Any]:
+        for file in files:
+            try:
+                check_file(Path(file), LOCUSTFILE)
+            except OSError as error:
+                raise ValueError(why_unreadable(file, error)) from error
         if find_spec("pytest") is None:
             # Locust looks for pytest tests in a file without users.
             vars(locust.main)["load_locustfile_pytest"] = lambda _: {}

@@ -25,6 +25,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
+from orchestration.input_files import CREDENTIALS, read_bytes
 from orchestration.shell import quote
 from orchestration.system.encoding import to_utf8
 from orchestration.system.terminal import print_note, print_problem
@@ -199,7 +200,7 @@ def _read_password(path: Path) -> str:
                 f"--password-file {path} is accessible to other users. Restrict it with: "
                 f"chmod 600 {quote(str(path))}"
             )
-        return to_utf8(path.read_bytes()).decode().strip()
+        return to_utf8(read_bytes(path, CREDENTIALS)).decode().strip()
     except OSError as problem:
         raise UsageError(f"--password-file {path} cannot be read: {problem.strerror}.") from problem
     except UnicodeDecodeError:

@@ -21,6 +21,7 @@ from orchestration.engines import registry
 from orchestration.engines.capabilities import RunsScripts
 from orchestration.engines.protocol import Cluster
 from orchestration.errors import UsageError
+from orchestration.input_files import INIT_SCRIPT, FileKind, read_chunks, why_unreadable
 from orchestration.load.contract.locustfile import UserClass
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.system.network import HOST
@@ -46,11 +47,11 @@ def read_workload(request: SweepRequest) -> CustomWorkload | None:
         custom = _read_scripts(request)
     else:
         custom = _read_locustfile(options.locustfile, request)
-    custom = replace(custom, digest=_digest(custom.files))
+    custom = replace(custom, digest=_digest(custom.files, custom.file_kind))
     if options.init_file is None:
         return custom
     init = str(options.init_file.absolute())
-    return replace(custom, init=init, init_digest=_digest([init]))
+    return replace(custom, init=init, init_digest=_digest([init], INIT_SCRIPT))
 
 
 def _check_init(request: SweepRequest) -> None:
@@ -157,17 +158,17 @@ def _announce(path: Path, classes: Iterable[UserClass], *, has_counts: bool) -> 
     print_note("\n".join(lines))
 
 
-def _digest(paths: Iterable[str]) -> str:
+def _digest(paths: Iterable[str], kind: FileKind) -> str:
     """Return the SHA-256 of a file, or of the digests of several files; "" for none."""
     digests = []
     for path in paths:
+        digest = hashlib.sha256()
         try:
-            with Path(path).open("rb") as file:
-                digests.append(hashlib.file_digest(file, "sha256").hexdigest())
+            for chunk in read_chunks(Path(path), kind):
+                digest.update(chunk)
         except OSError as problem:
-            raise UsageError(
-                f"Cannot read {path}: {problem.strerror}. Check the path."
-            ) from problem
+            raise UsageError(why_unreadable(path, problem)) from problem
+        digests.append(digest.hexdigest())
     joined = "".join(digests)
     return hashlib.sha256(joined.encode()).hexdigest() if len(digests) > 1 else joined
 
@@ -175,8 +176,11 @@ def _digest(paths: Iterable[str]) -> str:
 def check_unchanged(custom: CustomWorkload) -> None:
     """Refuse to continue a run after the files of its workload have changed."""
     init = (custom.init,) if custom.init else ()
-    for paths, digest in ((custom.files, custom.digest), (init, custom.init_digest)):
-        if _digest(paths) != digest:
+    for paths, kind, digest in (
+        (custom.files, custom.file_kind, custom.digest),
+        (init, INIT_SCRIPT, custom.init_digest),
+    ):
+        if _digest(paths, kind) != digest:
             raise UsageError(
                 f"{series(paths, 'or')} has changed since the run began, so further trials would "
                 "measure another workload. Restore the file and resume the run, or start a new run."

@@ -15,6 +15,7 @@ import msgspec
 from rich.text import Text
 
 from orchestration import shell
+from orchestration.input_files import RUN_DOCUMENT, read_bytes, read_json, read_lines
 from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, ESTIMATE, SATURATE, run_type_name, to_json
@@ -109,7 +110,7 @@ def write_index(root: Path, runs: list[ListedRun] | None = None) -> bool:
 
 
 def _is_index(path: Path) -> bool:
-    return MARK.encode() in path.read_bytes()
+    return MARK.encode() in read_bytes(path, RUN_DOCUMENT)
 
 
 def url_of_index(run_dir: Path, name: str) -> str:
@@ -168,7 +169,8 @@ def _status(page: Path, verdict: str) -> tuple[str, Tone]:
     found = []
     # The report of an unfinished run is from before it was resumed.
     if verdict not in {"unfinished", "damaged"}:
-        with suppress(*_DAMAGED), page.open(encoding="utf-8") as lines:
+        with suppress(*_DAMAGED):
+            lines = map(bytes.decode, read_lines(page, RUN_DOCUMENT))
             found = _JUDGEMENT.findall(next((x for x in lines if '<p class="kicker">' in x), ""))
     *others, last = found or [("verdict", verdict, verdict)]
     shown = [*(other for other in others if other[1] == "bad"), last]
@@ -181,9 +183,10 @@ def _status(page: Path, verdict: str) -> tuple[str, Tone]:
 def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
     """Yield fields of `ListedRun` file by file, so that a damaged file costs only its own."""
     if kind in JOINED:
-        yield {"sentence": sentence_of(path.with_name("summary.md").read_text(encoding="utf-8"))}
+        text = read_bytes(path.with_name("summary.md"), RUN_DOCUMENT).decode()
+        yield {"sentence": sentence_of(text.replace("\r\n", "\n"))}
         return
-    manifest = msgspec.json.decode(path.read_bytes())
+    manifest = read_json(path, RUN_DOCUMENT)
     status = manifest["status"]
     yield {
         "started_at": manifest["started_at"],
@@ -196,7 +199,7 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
     if kind == ESTIMATE:  # only a valid one is stored
         yield {"sentence": manifest["estimate"]["sentence"], "verdict": "valid"}
     elif results.exists():
-        summary = msgspec.json.decode(results.read_bytes())
+        summary = read_json(results, RUN_DOCUMENT)
         yield {
             "sentence": summary["headline" if "headline" in summary else "sentence"],
             "doubt": summary.get("doubt"),

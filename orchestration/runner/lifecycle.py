@@ -22,6 +22,7 @@ import msgspec
 
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ExitCode, QuorumeterError, UsageError
+from orchestration.input_files import RUN_DOCUMENT, read_bytes
 from orchestration.runner.index import write_index
 from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.output import OutputOptions, report_run
@@ -93,10 +94,10 @@ class ActiveRun:
         """
         folder = RunFolder(path.resolve(), path.resolve().parents[1])
         try:
-            manifest = json.loads((folder.path / "manifest.json").read_bytes())
+            manifest = json.loads(read_bytes(folder.path / "manifest.json", RUN_DOCUMENT))
             recorded = {**manifest["machine"], **manifest["versions"]}
             manifest["resumed_at"] = [*manifest.get("resumed_at", ()), timestamp(now())]
-        except (OSError, ValueError, LookupError, TypeError) as problem:
+        except (OSError, ValueError, LookupError, TypeError, RecursionError) as problem:
             raise UsageError(
                 f"{path} cannot be resumed: its manifest.json is incomplete or unreadable "
                 f"({problem}). Start a new run."

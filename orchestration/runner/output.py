@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.folder import to_json
+from orchestration.runs.folder import OUT_REMEDY, to_json
 from orchestration.runs.latest import publish
 from orchestration.shell import quote
-from orchestration.system.files import replace_file
+from orchestration.system.files import replace_file, suggesting
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 
 if TYPE_CHECKING:
@@ -78,7 +78,8 @@ def report_page(
 ) -> None:
     """Write and print a page about several runs, with its results as the JSON file ``name``."""
     for file, content in ({name: to_json(results)} | pages(document)).items():
-        replace_file(folder / file, content)
+        with suggesting(OUT_REMEDY):
+            replace_file(folder / file, content)
     write_index(folder.parent)
     print_results(results, document, folder / PAGE, output)
 

@@ -16,7 +16,7 @@ from orchestration.report.media import pages
 from orchestration.runner.index import url_of_index
 from orchestration.runs import folder
 from orchestration.runs.records import read_manifest
-from orchestration.system.files import replace_file
+from orchestration.system.files import replace_file, suggesting
 from orchestration.text import series
 
 if TYPE_CHECKING:
@@ -82,7 +82,8 @@ class RunType(Generic[Records, Summary]):
         )
         files = self.files(records, summary) | pages(document)
         for name, content in files.items():
-            replace_file(run_dir / name, content)
+            with suggesting("Copy the run to a folder that you can write to, and report it there."):
+                replace_file(run_dir / name, content)
         for stale in run_dir.glob(self.may_be_stale) if self.may_be_stale else ():
             if stale.name not in files:
                 stale.unlink()

@@ -10,6 +10,8 @@ import msgspec
 
 from orchestration.compat import renamed
 from orchestration.config.scenario import PlannedTrial
+from orchestration.input_files import RUN_DOCUMENT, read_json
+from orchestration.system.files import suggesting
 
 RunStatus = Literal["running", "complete", "interrupted", "failed"]
 
@@ -19,6 +21,7 @@ CHAOS: Final = "chaos"
 DRILL: Final = "drill"
 ESTIMATE: Final = "estimate"
 SET_ASIDE_FILE: Final = "set_aside.jsonl"
+OUT_REMEDY: Final = "Pass --out with a folder that you can write to."
 # Raised when a field has another name or meaning.
 SCHEMA = 2
 # This file marks a folder that quorumeter made, and may remove.
@@ -104,13 +107,15 @@ class RunFolder:
         return self.path / "trials" / trial.folder
 
 
+@suggesting(OUT_REMEDY)
 def create_run_folder(root: Path, scenario_name: str, now: datetime) -> RunFolder:
     """Create the folder of a run; a second run in the same second gets a number."""
     base = root / scenario_name / now.astimezone(UTC).strftime("%Y%m%dT%H%M%SZ")
+    base.parent.mkdir(parents=True, exist_ok=True)
     path, number = base, 1
     while True:
         try:
-            path.mkdir(parents=True)
+            path.mkdir()
         except FileExistsError:
             number += 1
             path = base.with_name(f"{base.name}-{number}")
@@ -129,7 +134,7 @@ def run_type_name(run_dir: Path) -> str:
     In the first version, a saturate run had an objective instead.
     """
     try:
-        manifest = msgspec.json.decode((run_dir / "manifest.json").read_bytes(), type=dict)
+        manifest = read_json(run_dir / "manifest.json", RUN_DOCUMENT, dict)
     except (OSError, msgspec.MsgspecError):
         return SWEEP
     goal = manifest.get("saturation")

@@ -9,6 +9,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from orchestration.input_files import RUN_DOCUMENT, read_bytes
 from orchestration.system.files import may_replace, replace_file
 
 # Copied to the root, where the original workload wrote them; only sweeps have them.
@@ -38,7 +39,7 @@ def _publish_file(target: Path, source: Path) -> str:
     try:
         if not may_replace(target):
             return _refusal(target, source)
-        replace_file(target, source.read_bytes())
+        replace_file(target, read_bytes(source, RUN_DOCUMENT))
     except OSError as problem:
         return _failure(target, source, problem)
     return ""

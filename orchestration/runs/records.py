@@ -3,6 +3,7 @@
 Unknown fields are ignored, so that an older version can make the report of a newer one's run.
 """
 
+import codecs
 import csv
 import dataclasses
 import math
@@ -22,6 +23,14 @@ from orchestration.engines.replica_check import Parity
 from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
+from orchestration.input_files import (
+    RUN_DOCUMENT,
+    RUN_RECORDS,
+    decode_json,
+    read_json,
+    read_lines,
+    why_unreadable,
+)
 from orchestration.load.contract.results import decode_histogram
 from orchestration.runs import released_reasons
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
@@ -388,37 +397,42 @@ def read_run(run_dir: Path) -> Run:
 def _read_timeline(path: Path) -> list[TrialSecond]:
     """No result depends on this file: if it is missing or damaged, a report only lacks a chart."""
     try:
-        with path.open(encoding="utf-8-sig", newline="") as file:
-            return [msgspec.convert(row, TrialSecond, strict=False) for row in csv.DictReader(file)]
+        lines = codecs.iterdecode(read_lines(path, RUN_RECORDS), "utf-8-sig")
+        return [msgspec.convert(row, TrialSecond, strict=False) for row in csv.DictReader(lines)]
     except (OSError, ValueError, csv.Error):
         return []
 
 
 def read_manifest(run_dir: Path) -> dict[str, Any]:
     """Return the manifest in this folder with all its fields, by their current names."""
-    values = msgspec.json.decode((run_dir / "manifest.json").read_bytes())
+    values = read_json(run_dir / "manifest.json", RUN_DOCUMENT)
     return msgspec.convert(renamed.manifest(values), dict[str, Any])
 
 
 def _read_rows(path: Path) -> tuple[list[TrialRow], bool]:
     try:
-        lines = path.read_bytes().splitlines()
+        return _parse_rows(path)
     except FileNotFoundError:
         return [], False
     except OSError as error:
         raise _unreadable(path, error) from error
-    numbered = [(number, line) for number, line in enumerate(lines, 1) if line.strip()]
+
+
+def _parse_rows(path: Path) -> tuple[list[TrialRow], bool]:
+    """Return the rows, and whether the last line was truncated."""
+    lines = read_lines(path, RUN_RECORDS)
+    numbered = ((number, line) for number, line in enumerate(lines, 1) if line.strip())
     rows: list[TrialRow] = []
     for number, line in numbered:
         try:
-            row = msgspec.convert(renamed.row(msgspec.json.decode(line)), TrialRow)
+            row = msgspec.convert(renamed.row(decode_json(line)), TrialRow)
             rows.append(_with_current_reason(row))
         except msgspec.ValidationError as error:
             raise UnreadableRunError(
                 f"{path}, line {number} is not a valid trial: {error}"
             ) from error
         except msgspec.DecodeError as error:
-            if number == numbered[-1][0]:
+            if next(numbered, None) is None:
                 return rows, True
             raise UnreadableRunError(
                 f"{path}, line {number} is damaged ({error}). Remove that line to report the "
@@ -440,6 +454,4 @@ def _with_current_reason(row: TrialRow) -> TrialRow:
 
 
 def _unreadable(path: Path, error: OSError) -> UnreadableRunError:
-    return UnreadableRunError(
-        f"{path} cannot be read ({error.strerror}). Check the path and its permissions."
-    )
+    return UnreadableRunError(why_unreadable(path, error, "Check the path and its permissions."))

@@ -4,8 +4,12 @@ import os
 import secrets
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
+
+from orchestration.input_files import RUN_DOCUMENT, read_bytes
 
 OPEN_LIMIT_S = 2.0
 OPEN_POLL_S = 0.02
@@ -20,8 +24,21 @@ def replace_file(path: Path, content: bytes, mode: int = 0o666) -> None:
         with open(temporary, "xb", opener=opener) as file:
             file.write(content)
         put_in_place(temporary, path)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
+    except BaseException as problem:
+        with suppress(OSError):
+            temporary.unlink()
+        if isinstance(problem, OSError) and problem.filename:
+            problem.filename = str(path)  # the temporary name would mean nothing to the user
+        raise
+
+
+@contextmanager
+def suggesting(remedy: str) -> Iterator[None]:
+    """Add a sentence to the message of any `OSError` in the block."""
+    try:
+        yield
+    except OSError as error:
+        error.add_note(remedy)
         raise
 
 
@@ -49,4 +66,4 @@ def may_replace(path: Path) -> bool:
     """Whether nothing exists at the path, or the file there contains `MADE_BY`."""
     if not path.exists():
         return not path.is_symlink()
-    return MADE_BY.encode() in path.read_bytes()
+    return MADE_BY.encode() in read_bytes(path, RUN_DOCUMENT)

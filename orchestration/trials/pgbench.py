@@ -24,6 +24,7 @@ from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.engine import Engine
 from orchestration.engines.protocol import Cluster
 from orchestration.errors import ClusterError, UsageError
+from orchestration.input_files import PGBENCH_SCRIPT, read_bytes
 from orchestration.load.contract.results import (
     TimelineRow,
     TimelineWriter,
@@ -378,7 +379,7 @@ def _command_lines(pgbench: Pgbench, script: Path, url: str) -> list[int]:
 
     Its per-command report quotes their first lines, even inside a branch that is not executed.
     """
-    source = to_utf8(script.read_bytes())
+    source = to_utf8(read_bytes(script, PGBENCH_SCRIPT))
     with tempfile.TemporaryDirectory(prefix="quorumeter-pgbench-") as folder:
         disabled = Path(folder, "disabled.sql")
         disabled.write_bytes(b"\\if false\n" + source + b"\n\\endif\n")

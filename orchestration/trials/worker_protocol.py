@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from orchestration.input_files import LOCUSTFILE, read_bytes
 from orchestration.json_lines import Channel
 from orchestration.system.machine import versions
 
@@ -86,4 +87,4 @@ def quorumeter_version() -> str:
 
 def digest_of(locustfile: Path) -> str:
     """Line endings do not count, because Git changes them on Windows."""
-    return hashlib.sha256(locustfile.read_bytes().replace(b"\r\n", b"\n")).hexdigest()
+    return hashlib.sha256(read_bytes(locustfile, LOCUSTFILE).replace(b"\r\n", b"\n")).hexdigest()

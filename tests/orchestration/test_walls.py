@@ -24,7 +24,8 @@ def banned_in(folder):
 @pytest.mark.parametrize("folder", ["orchestration/load", "locustfiles"])
 def test_load_side_may_import_nothing_else_of_the_orchestrator(folder):
     """Code inside Locust's process imports only orchestration.load and the text formats."""
-    allowed = {f"orchestration.{name}" for name in ("load", "json_lines", "text", "compat")}
+    names = ("load", "input_files", "json_lines", "text", "compat")
+    allowed = {f"orchestration.{name}" for name in names}
     assert modules_of("orchestration") - allowed <= banned_in(folder)
     assert "kv_app" in banned_in(folder)
 

@@ -10,10 +10,10 @@ from orchestration.config.latency_files.ping import LOCAL_UNITS, read_ping_outpu
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
 from orchestration.config.latency_files.table import FORMATS, read_table
 from orchestration.errors import UsageError
+from orchestration.input_files import ROUND_TRIPS, read_bytes, why_unreadable
 from orchestration.system.encoding import to_utf8
 from orchestration.text import count, fixed, latency_decimals, ms, series
 
-MAX_FILE_BYTES: Final = 16 << 20
 # With fewer samples the slowest tenth is unknown.
 LEAST_ROUND_TRIPS: Final = 10
 # Below this median, whole milliseconds are off by more than 10%.
@@ -33,12 +33,9 @@ def read_round_trips(path: Path) -> Samples:
         UsageError: The file cannot be read, is ambiguous, or has too few or too coarse times.
     """
     try:
-        with path.open("rb") as file:
-            data = file.read(MAX_FILE_BYTES + 1)
+        data = read_bytes(path, ROUND_TRIPS)
     except OSError as problem:
-        raise UsageError(f"Cannot read {path}: {problem.strerror}. Check the path.") from problem
-    if len(data) > MAX_FILE_BYTES:
-        raise UsageError(f"{path} is larger than {MAX_FILE_BYTES >> 20} MiB. Pass a part of it.")
+        raise UsageError(why_unreadable(path, problem)) from problem
     lines = _decoded(data).splitlines()
     try:
         return _checked(read_ping_output(lines) or read_table(lines))

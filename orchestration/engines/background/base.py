@@ -12,6 +12,7 @@ from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.state import StateFile
 from orchestration.errors import ClusterError
+from orchestration.input_files import STATE, read_bytes
 from orchestration.system import processes
 from orchestration.system.processes import Place, ProcessMark
 
@@ -56,7 +57,7 @@ class Background(ABC):
     def secret(self) -> str:
         """The servers' password; empty if they have none."""
         try:
-            return self.state.password_path.read_text(encoding="utf-8").strip()
+            return read_bytes(self.state.password_path, STATE).decode().strip()
         except FileNotFoundError:
             return ""
 

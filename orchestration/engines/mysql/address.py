@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
-from orchestration.engines.address import check_parameters, scheme_of
+from orchestration.engines.address import check_named_file, check_parameters, scheme_of
 from orchestration.errors import UsageError
+from orchestration.input_files import CERTIFICATE, CREDENTIALS, read_bytes
 from orchestration.load.contract.mysql.url import (
     DEFAULT_PORT,
     LAST_PORT,
@@ -98,7 +99,7 @@ def resolve(address: str) -> Address:
         from_file = _options_in(lines, path)
         options = explicit.over(from_file)
         if not options.user:
-            options = replace(options, user=getpass.getuser() if options.socket else USER)
+            options = replace(options, user=_login_name() if options.socket else USER)
         servers = _servers(options)
     except ValueError as problem:
         raise UsageError(f"{problem}.") from None
@@ -139,7 +140,16 @@ def _servers(options: Options) -> list[Server]:
     """Return the servers with absolute paths, so that they mean the same in every process."""
     paths = {name: getattr(options, name) for name in ("socket", "ca", "capath", "cert", "key")}
     absolute = {name: str(_path(path)) for name, path in paths.items() if path}
+    for name, path in absolute.items():
+        check_named_file(f"ssl-{name}", path, CERTIFICATE)
     return replace(options, **absolute).servers()  # type: ignore[arg-type]  # all of them are text
+
+
+def _login_name() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # OSError since Python 3.13
+        raise ValueError("Your user ID has no name. Name the database's user in the URL") from None
 
 
 def _path(text: str) -> Path:
@@ -156,7 +166,7 @@ def _read_group(path: Path) -> dict[str, str]:
     from pymysql.optionfile import Parser  # noqa: PLC0415 - slow to import
 
     try:
-        text = to_utf8(path.read_bytes()).decode(errors="replace")
+        text = to_utf8(read_bytes(path, CREDENTIALS)).decode(errors="replace")
     except OSError as problem:
         raise ValueError(
             f"Cannot read the option file {path} ({problem.strerror}). Name the server in the URL, "

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.config.latency_files.reading import MAX_FILE_BYTES, read_round_trips
+from orchestration.config.latency_files.reading import read_round_trips
 from orchestration.config.latency_files.table import read_table
 from orchestration.config.links import parse_links, read_link
 from orchestration.errors import UsageError
@@ -140,6 +140,24 @@ def test_column_is_found_at_any_position_in_any_unit(times_us, unit, marks, orde
     assert samples.times_ms == pytest.approx([time_us / 1e3 for time_us in times_us])
 
 
+@pytest.mark.parametrize(
+    "title",
+    [
+        ["Ping latency"],
+        ["Round-trip times to db2,,", ",,"],
+        ["Latency, Frankfurt; rack 7", "", "Exported,2026-01-05", "Samples,12"],
+        ['"Primary" to standby'],
+    ],
+    ids=lambda title: title[0],
+)
+def test_title_above_the_header_is_skipped_and_reported(title):
+    names = [name for name in FILES if name.startswith("CSV")]
+    for name in [*names, "TSV", "aligned columns", "column in microseconds"]:
+        samples = read_table([*title, *FILES[name]])
+        assert (samples.times_ms, samples.warnings) == (pytest.approx(TIMES), []), name
+        assert samples.skipped[0].endswith("above the header")
+
+
 @given(st.lists(st.text('0123456789.,;"\t -#e<=ms%:', max_size=12), max_size=14))
 def test_any_text_is_read_or_refused(tmp_path_factory, text_lines):
     try:
@@ -162,6 +180,7 @@ WARNINGS = {
     "1 row without a time, such as ''": ["seq,rtt", "0,", *lines("{n},{ms}")],
     "add a header with the unit": lines("{s:f}"),
     "If they are not in milliseconds": lines("{us:.0f}"),
+    "unit in the title 'Times in seconds' was ignored": ["Times in seconds", "rtt", *lines("{ms}")],
     "Check the column and its unit": ["rtt_s", *lines("{ms}")],
     "rounded to whole milliseconds.": lines(WINDOWS, times=[1, 2] * 5),
     "(2 of them are only known": [*lines(WINDOWS, times=WHOLE), BELOW_1_MS, BELOW_1_MS],
@@ -217,7 +236,10 @@ REFUSALS = {
     "'5 kg' in line 13": [*lines("{ms}"), "5 kg"],
     "names two units": ["rtt_ms_us", *lines("{ms}")],
     "not valid CSV": ["rtt", '"1', *lines("{ms}")],
-    "larger than 16 MiB": ["1" * (MAX_FILE_BYTES + 1)],
+    "'rtt' in line 3": ["rtt", "5", "rtt", *lines("{ms}")],
+    "'rtt' in line 2": ["5", "rtt", *lines("{ms}")],
+    "'-2' in line 16": ["Ping times", "", "rtt", *lines("{ms}"), "-2"],
+    "'us' in line 2": ["rtt,jitter", "us,ms", *lines("{us},{ms}")],
 }
 
 

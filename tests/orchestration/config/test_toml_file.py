@@ -10,13 +10,13 @@ from orchestration.config.custom_workload import RESERVED_NAMES
 from orchestration.config.links import followers_of
 from orchestration.config.request import SweepRequest, to_scenario
 from orchestration.config.scenario_file import (
-    MAX_FILE_BYTES,
     SHIPPED,
     read_scenario,
     shipped_scenarios,
 )
 from orchestration.errors import UsageError
 from orchestration.findings.foreseen import foreseen
+from orchestration.input_files import SCENARIO
 from tests.orchestration.requests import sweep_request
 
 WHOLE = """\
@@ -223,7 +223,7 @@ def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_pa
         (f"thresholds = {'[' * 3_000}", "is not valid TOML: "),
         ("[load]\nrate = 10\nusers = 3\n", "Pass only one of them"),
         ("[cluster]\nattach = 'http://a'\nfollowers = 2\n", "--followers cannot be used"),
-        ("#" * (MAX_FILE_BYTES + 1), "larger than"),
+        ("#" * (SCENARIO.max_bytes + 1), "larger than"),
     ],
 )
 def test_unusable_file_is_refused(tmp_path, text, words):
@@ -234,7 +234,7 @@ def test_unusable_file_is_refused(tmp_path, text, words):
 
 def test_a_file_of_64_kib_is_read_and_no_longer_one(tmp_path):
     assert read_scenario(write(tmp_path, "#" * 65_536)).cluster.quorums is None
-    with pytest.raises(UsageError, match="larger than 65,536 bytes"):
+    with pytest.raises(UsageError, match="larger than 64 KiB"):
         read_scenario(write(tmp_path, "#" * 65_537))
 
 

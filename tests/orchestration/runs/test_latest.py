@@ -11,7 +11,7 @@ from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.runs.latest import COPIED, point_latest, publish
 from tests.orchestration.report import simulated
 
-# A sweep there shows that the copy is made, in tests/wine.
+# A sweep there shows that the copy is made, in tests/platforms.
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="usual users may make no links")
 
 VOID = {"meta", "link", "img", "br", "hr"}

@@ -72,7 +72,7 @@ def test_file_that_cannot_be_read_is_named_with_the_reason(tmp_path, name):
     simulated.write_run(tmp_path, [])
     (tmp_path / name).unlink()
     (tmp_path / name).mkdir()
-    with pytest.raises(UnreadableRunError, match=rf"{name} cannot be read \(\w+"):
+    with pytest.raises(UnreadableRunError, match=rf"Cannot read .*{name}: \w+"):
         read_run(tmp_path)
 
 
