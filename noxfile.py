@@ -385,11 +385,19 @@ def packaging(session: nox.Session) -> None:
 
 
 @nox.session
+def platform(session: nox.Session) -> None:
+    """Test what depends on the operating system: a sweep, a drill, timers, sockets and files."""
+    install(session, "tests")
+    run(session, "pytest", "tests/platforms", *session.posargs)
+
+
+@nox.session
 def wine(session: nox.Session) -> None:
-    """Run a sweep and tests on Windows Python under Wine (4 minutes; needs root on Debian)."""
+    """Run the platform tests on Windows Python under Wine (4 minutes; needs root on Debian)."""
     install(session, "dev")
     session.run("bash", ".ci/windows-python.sh", str(environment("windows")), external=True)
-    run(session, "pytest", "tests/wine", *session.posargs)
+    session.env["QUORUMETER_TEST_WINE_PYTHON"] = str(environment("windows") / "python")
+    run(session, "pytest", "tests/platforms", *session.posargs)
 
 
 @nox.session

@@ -11,7 +11,7 @@ jobs:
   drill:
     runs-on: ubuntu-latest  # or another runner that has pipx and can reach the database
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: pipx install "$SOURCE"
       - run: quorumeter drill "$URL" --trigger "$TRIGGER" --expect failover --require "downtime<60s and lost=0" --yes
         env:
@@ -19,5 +19,5 @@ jobs:
       - if: always()
         run: cat reports/latest/summary.md >> "$GITHUB_STEP_SUMMARY"
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with: {name: quorumeter, path: reports}

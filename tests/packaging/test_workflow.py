@@ -1,7 +1,10 @@
-"""The example workflow for a user's repository."""
+"""The workflows for GitHub Actions: this repository's own, and the example for users."""
 
+import json
+import re
 import subprocess
 
+import pytest
 import yaml
 
 from tests.cluster.tool import ROOT
@@ -9,13 +12,43 @@ from tests.packaging.failover import mariadb_to_drill
 from tests.packaging.user import GIT_URL, User
 
 WORKFLOW = ROOT / "docs" / "examples" / "drill-workflow.yaml"
+OWN_WORKFLOW = ROOT / ".github" / "workflows" / "ci.yaml"
+# Earlier versions run on Node 20, which GitHub has deprecated.
+OLDEST_ACTIONS = {"checkout": 5, "setup-python": 6, "upload-artifact": 6}
 
 
-def test_actionlint_accepts_it(require_program):
-    subprocess.run([require_program("actionlint"), WORKFLOW], check=True)
+@pytest.mark.parametrize("path", [WORKFLOW, OWN_WORKFLOW], ids=["example", "own"])
+def test_workflow_is_valid_and_uses_current_actions(require_program, path):
+    subprocess.run([require_program("actionlint"), path], check=True)
+    for action in re.findall(r"uses: (\S+)", path.read_text()):
+        name, version = action.removeprefix("actions/").split("@v")
+        assert int(version) >= OLDEST_ACTIONS[name]
 
 
-def test_its_commands_publish_the_summary_of_a_drill(require_server, tmp_path):
+def commands_of(job):
+    """Yields each command with each value of the matrix that it uses."""
+    matrix = job["strategy"]["matrix"]
+    for command in (step["run"] for step in job["steps"] if "run" in step):
+        variable = re.search(r"\$\{\{ matrix\.(\w+) \}\}", command)
+        if variable is None:
+            yield command
+            continue
+        included = [entry[variable[1]] for entry in matrix.get("include", [])]
+        for value in matrix.get(variable[1], included):
+            yield command.replace(variable[0], value)
+
+
+def test_own_workflow_runs_only_nox_sessions_and_documented_commands():
+    sessions = json.loads(subprocess.check_output(["nox", "--list", "--json"], cwd=ROOT))
+    nox_commands = {f"pipx run nox -s {session['name']}" for session in sessions}
+    jobs = yaml.safe_load(OWN_WORKFLOW.read_bytes())["jobs"].values()
+    commands = {command for job in jobs for command in commands_of(job)}
+    assert "pipx run nox -s platform" in commands
+    pages = (ROOT / "README.md").read_text() + (ROOT / "docs/guides/installation.md").read_text()
+    assert [command for command in commands - nox_commands if command not in pages] == []
+
+
+def test_example_publishes_the_summary_of_a_drill(require_server, tmp_path):
     require_server("mariadb")
     workflow = yaml.safe_load(WORKFLOW.read_bytes())
     user, published = User(tmp_path), tmp_path / "published.md"

@@ -1,0 +1,116 @@
+"""Runs programs on this machine's own system, or with Python for Windows under Wine."""
+
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+
+from tests.cluster.tool import MARK, Tool
+from tests.packaging.user import build_distributions
+
+# Most commands end within a minute. On a busy machine, a sweep repeats trials, which is no failure.
+TIMEOUT_S = 600
+
+
+def run_into(output, command, folder, variables):
+    """Returns the exit code."""
+    return subprocess.run(
+        command,
+        cwd=folder,
+        env=os.environ | {"NO_COLOR": "1"} | variables,
+        stdin=subprocess.DEVNULL,
+        stdout=output,
+        stderr=output,
+        timeout=TIMEOUT_S,
+        check=False,
+    ).returncode
+
+
+class Native:
+    """The system that runs the tests, with the command of their environment."""
+
+    python = sys.executable
+
+    def __init__(self, home):
+        self._tool = Tool(home)
+        self.quorumeter = (shutil.which("quorumeter", path=sysconfig.get_path("scripts")),)
+
+    def path(self, path):
+        return str(path)
+
+    def run(self, *command, state):
+        """Returns the output of a program, which must succeed."""
+        variables = {"QUORUMETER_STATE_DIR": str(state), MARK: self._tool.mark}
+        with tempfile.TemporaryFile() as file:  # a background process could keep a pipe open
+            exit_code = run_into(file, command, state, variables)
+            file.seek(0)
+            output = file.read().decode(errors="replace")
+        assert exit_code == 0, output
+        return output
+
+    @contextmanager
+    def leaving_no_nodes(self):
+        yield
+        self._tool.assert_nothing_left()
+
+
+class Wine:
+    """Python for Windows, with the command that its pipx installs from the wheel.
+
+    Wine is not Windows: what it lacks has tests that stand in for it, such as those of
+    `tests/orchestration/load/programs/as_on_windows.py`.
+    """
+
+    def __init__(self, home, python):
+        self.python, self._programs = python, home / "bin"
+        wine = Path(python).with_name("wine")  # it does not make the checkout importable
+        self.quorumeter = (wine, self._programs / "quorumeter.exe")
+        _, wheel = build_distributions(home / "dist")
+        base = wine.with_name("base")
+        self.run(
+            *(wine, base / "python.exe", "-m", "pipx", "install", self.path(wheel)),
+            state=home,
+            WINEPATH=self.path(base / "Lib/site-packages/bin"),  # pipx is faster if it finds uv
+            PIPX_HOME=self.path(home),
+            PIPX_BIN_DIR=self.path(self._programs),
+        )
+
+    def path(self, path):
+        return "Z:" + str(path).replace("/", "\\")
+
+    def run(self, *command, state, **variables):
+        """Returns the output of a program, which must succeed.
+
+        The pipe is not read to its end, because background processes keep it open.
+        """
+        defaults = {"QUORUMETER_STATE_DIR": self.path(state), "WINEPATH": self.path(self._programs)}
+        reader, writer = os.pipe()
+        try:
+            exit_code = run_into(writer, command, state, defaults | variables)
+            os.set_blocking(reader, False)
+            output = os.read(reader, 1 << 16).decode(errors="replace")
+        finally:
+            os.close(reader)
+            os.close(writer)
+        assert exit_code == 0, output
+        return output
+
+    @contextmanager
+    def leaving_no_nodes(self):
+        before = self._node_pids()
+        yield
+        assert self._node_pids() <= before
+
+    def _node_pids(self):
+        pids = set()
+        for process in psutil.process_iter(["cmdline"]):
+            words = [word.split("\\")[-1] for word in process.info["cmdline"] or []]
+            if words[:3] == ["python.exe", "-m", "kv_app"]:
+                pids.add(process.pid)
+        return pids
