@@ -8,11 +8,13 @@ two, and 1/20 with three.
 
 import math
 from collections.abc import Sequence
-from itertools import groupby, pairwise
+from itertools import groupby, pairwise, product
 from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from orchestration.analysis.intervals import Interval
+from orchestration.commands.drill.application_sentences import NOTICEABLE_S
 from orchestration.commands.drill.summary import ApplicationResult, DrillSummary
 from orchestration.errors import ExitCode
 
@@ -26,11 +28,21 @@ RESOLUTION_S: Final = 0.2
 
 
 class Span(msgspec.Struct, frozen=True):
-    """The smallest and the largest value in the outages of a drill."""
+    """The smallest and the largest value in the outages of a drill.
+
+    Attributes:
+        interval: where the true largest value lies, if it was not measured closely.
+    """
 
     least: float
     most: float
     is_lower_bound: bool = False
+    interval: Interval | None = None
+
+    @property
+    def extremes(self) -> list["Span"]:
+        """What a close measurement could have shown, at best and at worst."""
+        return [Span(end, end) for end in self.interval] if self.interval else [self]
 
 
 class Sample(NamedTuple):
@@ -47,7 +59,7 @@ class Sample(NamedTuple):
 
 
 class Metric(msgspec.Struct, frozen=True):
-    """``observed`` is what the verdict would be if chance played no part."""
+    """``observed`` is what the verdict would be without chance and without intervals."""
 
     base: Span | None
     new: Span | None
@@ -93,6 +105,9 @@ def judge(base: Sample | None, new: Sample | None, margin: Margin) -> Metric:
         higher, lower = (new, base) if observed == "worse" else (base, new)
         if _chance(higher.by_outage, lower.by_outage, margin) > MAX_CHANCE:
             verdict = "unclear"
+    possible = {_observe(*pair, margin) for pair in product(base.span.extremes, new.span.extremes)}
+    if observed != "unknown" and possible != {observed}:
+        verdict = "unclear"
     return Metric(base.span, new.span, verdict, observed, new.is_failure and not base.is_failure)
 
 
@@ -146,12 +161,18 @@ def _application_samples(summary: DrillSummary, app: ApplicationResult) -> dict[
         failed = app.failed[start:end]
         errors.append(sum(failed))
         troubles_s.append(step_s * _longest_trouble(app.succeeded[start:end], failed))
-    is_down = not app.is_recovered
+    least_s, most_s = app.downtime_at_least_s, app.downtime_at_most_s
+    if most_s is None:
+        downtime = Span(least_s, least_s, is_lower_bound=True)
+    elif most_s - least_s > NOTICEABLE_S:
+        downtime = Span(app.downtime_s, app.downtime_s, interval=Interval(least_s, most_s))
+    else:
+        downtime = Span(app.downtime_s, app.downtime_s)
     mean_errors = math.ceil(app.errors / len(summary.outages))
-    downtime = Span(app.downtime_s, app.downtime_s, is_down)
+    error_span = Span(mean_errors, mean_errors, downtime.is_lower_bound)
     return {
-        "app_downtime_s": Sample(downtime, troubles_s, is_down),
-        "app_errors": Sample(Span(mean_errors, mean_errors, is_down), errors, is_down),
+        "app_downtime_s": Sample(downtime, troubles_s, app.is_broken),
+        "app_errors": Sample(error_span, errors, app.is_broken),
     }
 
 

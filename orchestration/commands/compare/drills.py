@@ -32,7 +32,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.markup import literal
-from orchestration.text import ABSENT, count, exact, series
+from orchestration.text import ABSENT, count, exact, seconds, series
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -105,8 +105,8 @@ def _text(name: str, span: Span | None) -> str:
     if span is None:
         return ABSENT
     least, most = (
-        sentences.seconds(value) if name.endswith("_s") else f"{value:,.0f}"
-        for value in (span.least, span.most)
+        seconds(value) if name.endswith("_s") else f"{value:,.0f}"
+        for value in span.interval or (span.least, span.most)
     )
     text = most if least == most else f"{least.removesuffix(' s')} to {most}"
     return f"at least {text}" if span.is_lower_bound else text
@@ -120,8 +120,9 @@ def _failures(summaries: dict[str, DrillSummary]) -> Iterator[str]:
             yield f"{side} lost {count(summary.lost, 'write')}{provisional}."
         if not all(outage.is_over for outage in summary.outages):
             yield f"In {side}, the database did not recover."
-        elif summary.outages and summary.application and not summary.application.is_recovered:
-            yield f"In {side}, the application did not recover."
+        elif summary.has_fault and (app := summary.application) and not app.is_recovered:
+            outcome = "did not recover" if app.is_broken else "was not seen to recover"
+            yield f"In {side}, the application {outcome}."
 
 
 def _too_few_outages(summaries: dict[str, DrillSummary]) -> Caution:
@@ -150,7 +151,7 @@ def _headline(metrics: dict[str, Metric]) -> str:
     if all(metric.verdict == "similar" for metric in metrics.values()):
         return "The two drills had similar results."
     if unclear := [LABELS[name] for name, metric in metrics.items() if metric.verdict == "unclear"]:
-        return f"Too few outages differ to rank the setups by {series(unclear)}."
+        return f"The drills do not show whether the setups differ in {series(unclear)}."
     return "The comparison is inconclusive."
 
 
@@ -176,8 +177,13 @@ def _document(
             )
     if comparison.differences:
         warnings.append(Caution(f"The drills differ in their {series(comparison.differences)}."))
-    if any(metric.verdict == "unclear" for metric in metrics.values()):
+    unclear = [metric for metric in metrics.values() if metric.verdict == "unclear"]
+    if any(metric.observed != "similar" for metric in unclear):
         warnings.append(_too_few_outages(summaries))
+    if any(span and span.interval for metric in unclear for span in (metric.base, metric.new)):
+        warnings.append(
+            Caution("The application's downtime is known only as a range.", "Raise `--users`.")
+        )
     method = _METHOD.format(margin=exact(comparison.margin_percent), chance=MAX_CHANCE)
     footnote = f"BASE: {comparison.base}\nNEW: {comparison.new}"
     return Document(
@@ -223,8 +229,8 @@ def _draw(metrics: dict[str, Metric], footnote: str) -> "Figure":
         panels = figure.subplots(len(metrics), gridspec_kw={"hspace": 0.7, "top": 0.8})
         for axes, (name, metric) in zip(panels, metrics.items(), strict=True):
             spans = [metric.base, metric.new]
-            worst = [span and Span(span.most, span.most, span.is_lower_bound) for span in spans]
-            lengths = [span.most if span else 0 for span in spans]
+            worst = [span and msgspec.structs.replace(span, least=span.most) for span in spans]
+            lengths = [span.extremes[-1].most if span else 0 for span in spans]
             bars = axes.barh([*RUN_COLOURS], lengths, color=[*RUN_COLOURS.values()])
             axes.bar_label(bars, [_text(name, span) for span in worst], padding=4)
             axes.set_title(LABELS[name].capitalize(), loc="left", fontsize=12, pad=2)

@@ -106,6 +106,7 @@ def test_two_crashes_of_patroni_and_an_interrupted_third(require_server, require
 
         hosts = Hosts(tmp_path, patroni.variables, carry_out)
         options = (patroni.hosts_url, "--trigger", shell.quote(SCRIPT), "--times", 2, "--settle", 3)
+        options += ("--expect", "failover")
         with running_drill(tmp_path / "drill", *options, variables=hosts.variables) as drill:
             hosts.serve_until(lambda: drill.process.poll() is not None, "the end of the drill")
             assert (drill.wait(), drill.summary["failovers"], drill.summary["lost"]) == (0, 2, 0)

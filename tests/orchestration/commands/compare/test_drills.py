@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orchestration.analysis.intervals import Interval
 from orchestration.cli.main import run
 from orchestration.commands.compare.drill_results import Margin, Sample, Span, judge
 from tests.orchestration.commands.drill.scripted import Incident, S, Simulation, add_application
@@ -66,8 +67,8 @@ def test_verdicts_and_exit_code(compare, new, options, expected):
 @pytest.mark.parametrize(
     ("base", "new", "expected_code", "words"),
     [
-        (outage(10), outage(21), 2, "Too few outages"),
-        (outage(21), outage(10), 0, "Too few outages"),
+        (outage(10), outage(21), 2, "do not show"),
+        (outage(21), outage(10), 0, "do not show"),
         (outage(4), outage(4, lost_s=1), 99, "NEW lost 20 writes."),
         (outage(4, lost_s=1), outage(4), 0, "BASE lost 20 writes."),
         (outage(4, lost_s=1), outage(4, lost_s=1), 0, "NEW lost 20 writes. BASE lost 20 writes."),
@@ -131,6 +132,27 @@ def test_application_that_did_not_recover_once_fails(compare_applications):
     code, comparison = compare_applications([3], [1000])
     assert code == 99
     assert comparison["sentence"].startswith("In NEW, the application did not recover.")
+
+
+def test_application_with_rare_requests_has_a_range(compare_applications):
+    code, comparison = compare_applications([6], [6], step_s=2)
+    downtime = comparison["metrics"]["app_downtime_s"]
+    least_s, most_s = downtime["new"]["interval"]
+    assert least_s < 6 < most_s
+    assert (code, downtime["verdict"]) == (0, "unclear")
+
+
+def test_application_that_was_not_observed_is_not_better(compare_applications):
+    code, comparison = compare_applications([6, 6, 6], [0, 0, 0])
+    assert (code, verdicts(comparison)["app_downtime_s"]) == (2, "unknown")
+
+
+@pytest.mark.parametrize(("base_at_most_s", "expected"), [(8, ("worse", 99)), (11, ("unclear", 2))])
+def test_verdict_must_hold_for_the_whole_ranges(base_at_most_s, expected):
+    base = Sample(Span(5, 5, interval=Interval(4, base_at_most_s)), [5] * 3)
+    new = Sample(Span(15, 15, interval=Interval(12, 20)), [15] * 3)
+    metric = judge(base, new, Margin(25, 0))
+    assert (metric.verdict, metric.exit_code) == expected
 
 
 def test_unfinished_drill_is_never_better(compare):
