@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields
+from functools import partial
 from pathlib import Path
 
 from orchestration.config.custom_workload import URL_VARIABLE, CustomWorkload
@@ -162,6 +163,10 @@ LOG_FILE_NAME = "locust.log"
 RESULT_PATTERN = "process-*.json"
 # The error that a load process logs if it does not start the load.
 _REFUSAL = re.compile(r"/ERROR/orchestration\S*: (.*?)\.?$", re.MULTILINE)
+# Locust's own log lines below the level of an error.
+_ROUTINE = re.compile(r"/(?:DEBUG|INFO|WARNING)/")
+# Longer lines of the log are read in parts.
+LOG_LINE_CHARACTERS = 4_096
 # Locust appends ".json".
 LOCUST_STATS_NAME = "locust_stats"
 
@@ -291,8 +296,19 @@ def run_locust(
 
 
 def logged_cause(log_path: Path) -> str:
-    """A colon and the reason for which a load process gave up; "" if it logged none."""
-    return "".join(f": {text}" for text in _REFUSAL.findall(processes.tail(log_path))[-1:])
+    """Return a clause on why Locust exited, to append to a sentence; "" if it logged nothing.
+
+    The whole log is read, because each user may log a traceback after the cause. If no load process
+    gave a reason, the best hint is the last message, such as the end of a traceback.
+    """
+    last_message = ""
+    with suppress(OSError), log_path.open(encoding="utf-8", errors="replace") as log:
+        for line in iter(partial(log.readline, LOG_LINE_CHARACTERS), ""):
+            if refusal := _REFUSAL.search(line):
+                return f": {mask_urls(refusal[1])}"
+            if line.strip() and not _ROUTINE.search(line):
+                last_message = line.strip().removesuffix(".")
+    return f" after this message: {mask_urls(last_message)}" if last_message else ""
 
 
 def mask_files(folder: Path) -> None:

@@ -244,6 +244,13 @@ def test_trial_without_its_load_fails_with_the_cause(write, run, method, message
     assert "shop.py" in failure.value.reason
 
 
+def test_failed_login_of_many_users_is_the_cause(write, run):
+    path = write("class Member(HttpUser):\n  def on_start(self): {}['token']\n  tasks = [print]")
+    with pytest.raises(LoadgenError) as failure:
+        run(path, users=50)
+    assert "shop.py:5: KeyError" in failure.value.reason
+
+
 def test_trial_fails_if_some_users_stop(write, run):
     path = write("""
         numbers = iter(range(3))

@@ -25,6 +25,7 @@ from orchestration.trials.locust import (
     command_line,
     locust_environment,
     locustfile_path,
+    logged_cause,
 )
 from orchestration.trials.locust_process import describe_exit
 
@@ -118,6 +119,32 @@ def test_users_are_clients_in_a_closed_loop_and_dispatchers_in_an_open_one(
     plan = dataclasses.replace(ODD_PLAN, rate_per_s=rate_per_s)
     trial = trial_of(plan=plan, users=users, processes=processes)
     assert option(trial, "users") == option(trial, "spawn-rate") == expected
+
+
+def test_users_can_start_gradually():
+    assert option(trial_of(spawn_rate=0.5), "spawn-rate") == "0.5"
+
+
+@pytest.mark.parametrize(
+    ("log", "cause"),
+    [
+        ("vm/ERROR/orchestration.load: No login.\n" + "KeyError: 1\n" * 20_000, ": No login"),
+        ("Traceback:\nKeyError: 1\nvm/INFO/locust.main: Bye\n", " after this message: KeyError: 1"),
+        ("vm/INFO/locust.main: Bye\n", ""),
+    ],
+    ids=["long", "traceback", "silent"],
+)
+def test_the_cause_is_found_anywhere_in_the_log(tmp_path, log, cause):
+    (tmp_path / "log").write_text(log)
+    assert logged_cause(tmp_path / "log") == cause
+
+
+@pytest.mark.parametrize("prefix", ["", "vm/ERROR/orchestration.load: "])
+def test_the_cause_has_no_password(tmp_path, prefix):
+    (tmp_path / "log").write_text(f"{prefix}http://ada:hunter2@127.0.0.1/login failed")
+    cause = logged_cause(tmp_path / "log")
+    assert "/login failed" in cause
+    assert "hunter2" not in cause
 
 
 def test_results_folder_is_absolute(tmp_path, monkeypatch):
