@@ -18,6 +18,7 @@ from orchestration.commands.sweep.headline import (
 )
 from orchestration.commands.sweep.next_command import Suggestion, suggest
 from orchestration.commands.sweep.protection import protection
+from orchestration.commands.sweep.requests import with_rare_names_pooled
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
 from orchestration.findings.configurations import (
@@ -91,7 +92,10 @@ def summarise(run: Run) -> Summary:
     main = main_configuration(configurations, manifest)
     is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
     reported = [*map(_without_costs, configurations)] if is_hidden else configurations
-    title, second = headline(run, reported)
+    # The headline is about a row of the table, in which rare request names are pooled.
+    pooled = with_rare_names_pooled(run, configurations) if manifest.custom else configurations
+    pooled_main = main_configuration(pooled, manifest)
+    title, second = headline(run, [*map(_without_costs, pooled)] if is_hidden else pooled)
     if doubt := doubt_about_wait(rows):
         title = f"{wording.WAIT_DOUBTS[doubt].capitalize()}, so this run gives no guarantee"
         second = wording.CHECK_WAIT.capitalize()
@@ -113,7 +117,7 @@ def summarise(run: Run) -> Summary:
         seed=manifest.seed,
         ack=manifest.ack,
         verdict=verdict,
-        doubt=doubt or (_doubt_about_cost(main) if main else None),
+        doubt=doubt or (_doubt_about_cost(pooled_main) if pooled_main else None),
         result=result_of(outcomes),
         status=manifest.status,
         planned_trials=manifest.planned_trials,

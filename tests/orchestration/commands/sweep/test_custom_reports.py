@@ -40,6 +40,7 @@ from tests.orchestration.report.simulated_custom import (
     WAIT_MS,
     Request,
     sweep,
+    trial,
     write_run,
 )
 
@@ -382,3 +383,15 @@ def test_advice_does_not_join_the_costs_of_different_workloads(tmp_path):
     conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=())
     with pytest.raises(UsageError, match="cannot be combined with the sweep"):
         advise_command.run([custom, search], tmp_path, conditions, is_quiet=True, is_json=False)
+
+
+def test_the_headline_can_be_about_the_pooled_names(tmp_path):
+    def requests(k, block):
+        with_ids = {f"POST /invoices/{k}{block}{number}": Request(1, 5) for number in range(8)}
+        return with_ids | {"GET /": Request(0, 200)}
+
+    rows = [trial(k, block, requests(k, block)) for block in range(3) for k in (0, 1)]
+    _, summary, document = reported(tmp_path, rows)
+    assert document.table.rows[0][0] == "(other requests)"
+    assert "raises the mean latency of `(other requests)`" in summary.headline
+    assert summary.doubt is None
