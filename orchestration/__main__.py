@@ -1,5 +1,6 @@
 """The command ``quorumeter``; ``python -m orchestration`` is the same."""
 
+import gc
 import signal
 import sys
 
@@ -13,7 +14,9 @@ def main() -> None:
         sys.stderr.write("quorumeter: stopped by SIGINT\n")
         sys.exit(128 + signal.SIGINT)
 
-    sys.exit(run_to_exit_code(_run))
+    exit_code = run_to_exit_code(_run)
+    gc.freeze()  # collecting the objects of the charts and modules would delay the exit by 0.5 s
+    sys.exit(exit_code)
 
 
 def _run() -> int:

@@ -1,8 +1,9 @@
 """The frozen, validated settings of a sweep, and the order of its trials. Does no I/O."""
 
 import random
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, fields, replace
+from itertools import groupby
 from typing import Literal, Self, get_args
 
 import msgspec
@@ -32,10 +33,12 @@ HEADLINES = ("write", "read_modify_write", "read", ALL_REQUESTS)
 BURN_IN = 0
 # Estimates for two cores: Locust's start and end around each trial, drawing the report, and writing
 # a workload's records before the first trial.
-TRIAL_OVERHEAD_S = 0.7
-REPORT_S = 4.0
+TRIAL_OVERHEAD_S = 0.5
+REPORT_S = 3.0
 LOADED_KEYS_PER_S = 10_000.0
 LOADED_BYTES_PER_S = 10 * 2**20
+# One change of k with --set-quorum. Patroni applies it in a loop that runs every 10 s by default.
+QUORUM_COMMAND_S = 10.0
 # A node's memory for each key besides its value: name, version, places in tables.
 KEY_BYTES = 500
 
@@ -322,9 +325,9 @@ def burn_ins(scenario: Scenario) -> tuple[PlannedTrial, ...]:
     """For each cluster, a first trial that never counts; none if trials have no warm-up.
 
     The first trial after a start is slower: code runs for the first time, connections are opened.
-    It uses the largest k, whose writes wait for the most followers.
+    It uses the largest k, whose writes wait for the most followers. A quick sweep has none.
     """
-    if not scenario.warmup_s:
+    if not scenario.warmup_s or scenario.is_quick:
         return ()
     by_k = sorted(plan(scenario), key=lambda trial: trial.k)
     largest = {scenario.cluster_of(trial): trial for trial in by_k}
@@ -387,7 +390,30 @@ def expected_loading_s(scenario: Scenario) -> float:
     return once_s * len(scenario.acks)
 
 
-def expected_duration_s(scenario: Scenario) -> float:
-    """Expected time of the whole sweep, from its start to its report."""
-    trials_s = sum(expected_trial_s(scenario, run.k) + TRIAL_OVERHEAD_S for run in runs(scenario))
-    return scenario.start_s + REPORT_S + expected_loading_s(scenario) + trials_s
+def _remaining_runs(scenario: Scenario, done: Collection[PlannedTrial]) -> list[PlannedTrial]:
+    """The runs of the load generator for the missing trials and their burn-ins, in order."""
+    missing = [trial for trial in plan(scenario) if trial not in done]
+    in_use = {scenario.cluster_of(trial) for trial in missing}
+    warming = [trial for trial in burn_ins(scenario) if scenario.cluster_of(trial) in in_use]
+    return list(dict.fromkeys(map(scenario.run_of, (*warming, *missing))))
+
+
+def quorum_commands(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> int:
+    """How often the command of ``--set-quorum`` runs: for each change of k, and to restore k."""
+    attached = scenario.cluster.attached
+    if attached is None or not attached.quorum_command:
+        return 0
+    return len(list(groupby(run.k for run in _remaining_runs(scenario, done)))) + 1
+
+
+def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> float:
+    """Expected time of the trials that are not done, with their burn-ins and changes of k."""
+    remaining = _remaining_runs(scenario, done)
+    trials_s = sum(expected_trial_s(scenario, run.k) + TRIAL_OVERHEAD_S for run in remaining)
+    changes_s = quorum_commands(scenario, done) * QUORUM_COMMAND_S
+    return expected_loading_s(scenario) + trials_s + changes_s
+
+
+def expected_duration_s(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> float:
+    """Expected time of a sweep, from its start to its report."""
+    return scenario.start_s + expected_measuring_s(scenario, done) + REPORT_S

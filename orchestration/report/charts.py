@@ -4,7 +4,7 @@ Figures are made and saved without pyplot, which keeps global state. Blue and ve
 Okabe and Ito's palette for color-blind readers; vermillion is darker here, so that it suits text.
 
 matplotlib takes half a second to import, so it is imported only in functions that draw. The first
-import must be that of `new_figure` or `style`, which ignore the user's settings.
+import must be that of `_import_matplotlib`, which ignores the user's settings.
 """
 # ruff: noqa: PLC0415 - see above
 
@@ -16,6 +16,7 @@ import sys
 import textwrap
 import warnings
 from contextlib import chdir, contextmanager
+from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -29,6 +30,7 @@ from orchestration.text import exact
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
+    from concurrent.futures import Executor
 
     from hdrh.histogram import HdrHistogram
     from matplotlib.axes import Axes
@@ -104,6 +106,12 @@ def _import_matplotlib() -> None:
             os.environ["MPLBACKEND"] = backend
 
 
+def import_in_background(executor: Executor) -> None:
+    """Begin the slow part of matplotlib's import. Shut the executor down before drawing."""
+    _import_matplotlib()  # not in the background, because it changes the working directory
+    executor.submit(import_module, "matplotlib.figure")
+
+
 def new_figure(
     title: str, subtitle: str, footnote: str, size_inches: tuple[float, float] = SIZE_INCHES
 ) -> Figure:
@@ -135,13 +143,16 @@ def style() -> Iterator[None]:
         yield
 
 
+def to_images(figure: Figure) -> dict[str, bytes]:
+    """Return the results of `to_png` and `to_svg` by file extension, from one layout."""
+    with style():
+        plot, image = _arrange(figure)
+        return {"png": _png(figure, image), "svg": _svg(figure, plot, image)}
+
+
 def to_png(figure: Figure) -> bytes:
     with style():
-        _, image = _arrange(figure)
-        metadata = {"Software": MADE_BY}
-        return _saved(
-            figure, format="png", bbox_inches=image, dpi=PNG_DOTS_PER_INCH, metadata=metadata
-        )
+        return _png(figure, _arrange(figure)[1])
 
 
 def to_svg(figure: Figure) -> bytes:
@@ -150,9 +161,17 @@ def to_svg(figure: Figure) -> bytes:
     The attribute ``data-plot`` is the view box without title, subtitle and footnote.
     """
     with style():
-        plot, image = _arrange(figure)
-        metadata = {"Date": None, "Creator": None}
-        svg = _saved(figure, format="svg", bbox_inches=image, metadata=metadata).decode()
+        return _svg(figure, *_arrange(figure))
+
+
+def _png(figure: Figure, image: Bbox) -> bytes:
+    metadata = {"Software": MADE_BY}
+    return _saved(figure, format="png", bbox_inches=image, dpi=PNG_DOTS_PER_INCH, metadata=metadata)
+
+
+def _svg(figure: Figure, plot: Bbox, image: Bbox) -> bytes:
+    metadata = {"Date": None, "Creator": None}
+    svg = _saved(figure, format="svg", bbox_inches=image, metadata=metadata).decode()
     inches = (plot.x0 - image.x0, image.y1 - plot.y1, plot.width, plot.height)
     box = " ".join(f"{length * POINTS_PER_INCH:.1f}" for length in inches)
     # Tick labels are created while the figure is drawn, so `_arrange` cannot clean them.

@@ -45,12 +45,11 @@ def charts(document: Document) -> dict[str, bytes]:
     # Imported late: the list of runs has no charts, and importing numpy takes 0.25 s.
     from orchestration.report import charts as report_charts  # noqa: PLC0415
 
-    files = {}
-    for chart in document.charts:
-        figure = chart.draw()
-        files[f"{chart.name}.png"] = report_charts.to_png(figure)
-        files[f"{chart.name}.svg"] = report_charts.to_svg(figure)
-    return files
+    return {
+        f"{chart.name}.{extension}": image
+        for chart in document.charts
+        for extension, image in report_charts.to_images(chart.draw()).items()
+    }
 
 
 # --------------------------------------------------------------------------------------------------

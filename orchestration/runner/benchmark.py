@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -16,6 +17,7 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import require_histograms
+from orchestration.report import charts
 from orchestration.runner import custom
 from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of, resolve_cluster
 from orchestration.runner.lifecycle import ActiveRun
@@ -28,7 +30,7 @@ from orchestration.system.cores import Cores, divide_cores
 from orchestration.system.machine import usable_memory
 from orchestration.system.terminal import make_console, print_note, print_problem
 from orchestration.trials import pgbench
-from orchestration.trials.locust import make_runner, secret_variables
+from orchestration.trials.locust import locust_environment, make_runner, secret_variables
 from orchestration.trials.locust_process import locust_spawner
 from orchestration.trials.workers import Workers
 
@@ -179,6 +181,14 @@ def run_benchmark(
     progress = make_progress(
         make_console(stderr=True), clusters.positions, is_quiet=output.is_quiet
     )
+    importer = ThreadPoolExecutor(max_workers=1)
+
+    def measure(measurement: Measurement) -> None:
+        schedule(measurement)
+        # The import overlaps the clusters' shutdown. Any earlier, it would distort a trial.
+        with guard.held():
+            charts.import_in_background(importer)
+
     with (
         processes.no_child_left(),
         _trial_runner(benchmark, secret, progress.say, output) as run_trial,
@@ -196,8 +206,9 @@ def run_benchmark(
         )
         if benchmark.announcement:
             progress.say(benchmark.announcement)
-        outcome = measurement.execute(schedule)
+        outcome = measurement.execute(measure)
     with guard.held():
+        importer.shutdown()
         gather_timelines(run.folder.path)
         # A report would suggest --resume, which refuses the workload's file once it is corrected.
         is_unusable = scenario.custom is not None and outcome.status == "failed"
@@ -216,7 +227,8 @@ def _trial_runner(
     if not scenario.uses_locust:
         yield pgbench.make_runner(scenario, benchmark.cores, secret=secret)
         return
-    with locust_spawner() as start, _workers(benchmark, say, secret) as workers:
+    environment = locust_environment(benchmark.run.folder.path) | secret_variables(scenario, secret)
+    with locust_spawner(environment) as start, _workers(benchmark, say, secret) as workers:
         yield make_runner(
             scenario,
             benchmark.cores,

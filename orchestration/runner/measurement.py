@@ -139,8 +139,13 @@ class Measurement:
         return self._run.execute(
             lambda: self._on_clusters(schedule),
             held=self._held,
-            completed=lambda: count(self.trials_done, "trial"),
+            completed=lambda: count(self._trials_run, "trial"),
         )
+
+    @property
+    def _trials_run(self) -> int:
+        """Unlike `trials_done`, this does not count the rows that a quick sweep derives."""
+        return self.trials_done // (len(self.scenario.quorums) if self.scenario.is_quick else 1)
 
     @property
     def pilot(self) -> Pilot | None:
@@ -159,12 +164,16 @@ class Measurement:
         return row
 
     def run(self, trial: PlannedTrial) -> dict[str, Any]:
-        """Run one trial and return its row, which the caller passes to `keep` or `set_aside`."""
+        """Run one trial and return its row, which the caller passes to `keep` or `set_aside`.
+
+        In a quick sweep, the load is sent only for the first call of each block and cluster.
+        """
         spec = self.scenario.cluster_of(trial)
         cluster = self._clusters.use(spec)
-        self.progress.trial_started(trial, self.trials_done)
         planned = self.scenario.run_of(trial)
-        run = self._shared.get(planned) or self._load(planned, cluster, spec)
+        if (run := self._shared.get(planned)) is None:
+            self.progress.trial_started(planned, self._trials_run)
+            run = self._load(planned, cluster, spec)
         result = run.result
         if self.scenario.is_quick:
             self._shared[planned] = run
@@ -183,6 +192,7 @@ class Measurement:
     def set_aside(self, trial: PlannedTrial, row: dict[str, Any]) -> None:
         """Write the row of a trial that does not count: a burn-in, or a distorted attempt."""
         append_row(self._folder.set_aside, row)
+        self._shared.clear()  # nothing may be derived from it
         if trial.attempt != BURN_IN:
             self.repeats[trial] += 1
         self.progress.trial_set_aside(trial, row)
@@ -205,6 +215,8 @@ class Measurement:
                 self.progress.say(f"{action} the cluster ({self._engine.display_name}).")
                 self._clusters.start()
                 self._record_clusters()
+                if self.scenario.is_quick:
+                    self._folder.set_aside.touch()  # programs may expect it, as after a burn-in
                 for spec in self._clusters:
                     self._prepare(self._clusters.use(spec))
                 schedule(self)

@@ -10,6 +10,7 @@ This file runs as a script and does not import the ``orchestration`` package. A 
 contains none of the tool, and PYTHONPATH may select another version of the project.
 """
 
+import atexit
 import ctypes
 import gc
 import importlib.util
@@ -39,6 +40,7 @@ class Request(msgspec.Struct, frozen=True):
     folder: bytes
     cores: list[int]
     name: str
+    skips_last_collection: bool = False
 
 
 def serve(control: socket, preload: list[str]) -> Request | None:
@@ -79,6 +81,8 @@ def run(request: Request) -> None:
     if gevent := sys.modules.get("gevent"):
         gevent.reinit()  # the event loop must not share kernel state with the server's
     gc.enable()
+    if request.skips_last_collection:
+        atexit.register(gc.freeze)
     sys.argv[1:] = map(os.fsdecode, request.arguments)
     runpy.run_module(request.module, run_name="__main__", alter_sys=True)
 

@@ -40,11 +40,18 @@ class ForkServer:
     Args:
         preload: the modules that the server imports, in this order.
         environment: the server's variables; by default, those of the first process.
+        closing: the programs that close all their files themselves. They skip the last garbage
+            collection, which in a forked process first copies most of the server's memory.
     """
 
     def __init__(
-        self, preload: Sequence[str], environment: Mapping[str, str] | None = None
+        self,
+        preload: Sequence[str],
+        environment: Mapping[str, str] | None = None,
+        *,
+        closing: Sequence[str] = (),
     ) -> None:
+        self._closing = closing
         self._preload, self._environment = preload, environment
         self._running: tuple[processes.Child, socket.socket] | None = None
 
@@ -53,6 +60,12 @@ class ForkServer:
 
     def __exit__(self, *_: object) -> None:
         self.stop()
+
+    def start(self, environment: Mapping[str, str]) -> None:
+        """Begin the imports now, in the background. The first `spawn` shows any failure."""
+        if sys.platform != "win32":
+            with suppress(OSError):
+                self._control_socket(environment, Path(os.devnull))
 
     def spawn(
         self,
@@ -80,6 +93,7 @@ class ForkServer:
                 "folder": os.fsencode(log_path.parent.resolve()),
                 "cores": list(cores),
                 "name": name or module,
+                "skips_last_collection": module in self._closing,
             }
             with suppress(OSError, ChannelError):
                 return _fork(self._control_socket(environment, log_path), request, log_path)

@@ -15,14 +15,20 @@ Spawn = Callable[[Sequence[str], Mapping[str, str], Path, Sequence[int]], Proces
 """Starts a command with its environment, log file and cores, as `processes.spawn` does."""
 
 TERMINATE_TIMEOUT_S = 3.0
-# Locust comes first, because it applies gevent's patches. Every scenario imports the second module.
-PRELOAD = ("locust.main", "orchestration.load.user")
+# Locust comes first, because it applies gevent's patches.
+PRELOAD = ("locust.main", "orchestration.load.preload")
 
 
 @contextmanager
-def locust_spawner() -> Iterator[Spawn]:
-    """Yield a function that starts Locust without spending a second on imports each time."""
-    with ForkServer(PRELOAD) as server:
+def locust_spawner(environment: Mapping[str, str] | None = None) -> Iterator[Spawn]:
+    """Yield a function that starts Locust without spending a second on imports each time.
+
+    With an ``environment``, the imports begin at once, so that they overlap a cluster's start.
+    """
+    # A user's locustfile may leave files open, but it is run by another module, the launcher.
+    with ForkServer(PRELOAD, closing=["locust"]) as server:
+        if environment is not None:
+            server.start(environment)
         yield server.spawn
 
 

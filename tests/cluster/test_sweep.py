@@ -78,7 +78,9 @@ def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
     assert_told(done.returncode, tmp_path)
     assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
     assert "only k=0 was run" in " ".join(done.stdout.split())
-    assert len([*run_folder(tmp_path).glob("trials/block*")]) == 1
+    assert "Measuring 1 trial at k=0 will take" in done.stderr
+    assert re.findall(r"\[.*\] .* k=\d", done.stderr) == ["[1/1] block 1 k=0"]
+    assert len([*run_folder(tmp_path).glob("trials/*")]) == 1
     mean_ms = {row["k"]: row["response_ms"]["mean"] for row in rows_of(tmp_path)}
     assert mean_ms.keys() == {0, 1, 2, 3}
     assert [link["zone"] for link in rows_of(tmp_path)[0]["links"]] == ["a", "b", "c"]

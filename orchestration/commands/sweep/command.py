@@ -9,18 +9,19 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from orchestration.commands.sweep.schedule import expected_measuring_s, in_plan_order
+from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.compat import renamed
 from orchestration.config.cluster import ClusterRequest
-from orchestration.config.limits import format_duration
+from orchestration.config.limits import format_duration, format_quorums
 from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import (
     BURN_IN,
-    REPORT_S,
+    QUORUM_COMMAND_S,
     Scenario,
     expected_duration_s,
     expected_loading_s,
     plan,
+    quorum_commands,
     records_bytes,
     records_of,
 )
@@ -88,10 +89,18 @@ def start(request: SweepRequest, *, fresh_seed: int) -> Benchmark:
 
 def _announced(benchmark: Benchmark) -> Benchmark:
     """Return the benchmark with the sentence that says how long its missing trials will take."""
-    scenario = benchmark.scenario
-    trials = count(len(plan(scenario)) - len(benchmark.done), "trial")
-    expected_s = scenario.start_s + expected_measuring_s(scenario, benchmark.done) + REPORT_S
-    return replace(benchmark, announcement=announcement(trials, expected_s))
+    return replace(benchmark, announcement=_announcement(benchmark.scenario, benchmark.done))
+
+
+def _announcement(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> str:
+    missing = {scenario.run_of(trial) for trial in plan(scenario) if trial not in done}
+    trials = count(len(missing), "trial")
+    if scenario.is_quick:
+        trials += " at k=0"
+    text = announcement(trials, expected_duration_s(scenario, done))
+    if changes := quorum_commands(scenario, done):
+        text += f" This assumes {exact(QUORUM_COMMAND_S)} s for each of {changes} changes of k."
+    return text
 
 
 def sweep_all(
@@ -189,10 +198,7 @@ def _describe_plan(scenario: Scenario, pilot: Pilot | None) -> Iterator[str]:
         f"Plan for {scenario.name} on {scenario.engine.display_name}: {followers}, "
         f"{wording.delays(scenario.cluster)}, {load}, seed {scenario.seed}."
     )
-    has_acks = len(scenario.acks) > 1
-    for block, trials in groupby(plan(scenario), key=lambda trial: trial.block):
-        order = (f"{trial.k} {trial.ack}" if has_acks else str(trial.k) for trial in trials)
-        yield f"Order of k in block {block + 1}: {', '.join(order)}."
+    yield from _describe_order(scenario)
     if records_bytes(scenario):
         yield (
             f"Before the first trial, the run loads {count(records_of(scenario)[0], 'record')}. "
@@ -201,8 +207,18 @@ def _describe_plan(scenario: Scenario, pilot: Pilot | None) -> Iterator[str]:
         )
     if pilot:
         yield forecast(scenario, pilot)
-    yield announcement(count(len(plan(scenario)), "trial"), expected_duration_s(scenario))
+    yield _announcement(scenario)
     yield from foreseen(scenario)
+
+
+def _describe_order(scenario: Scenario) -> Iterator[str]:
+    if scenario.is_quick:
+        yield f"Only k=0 is run, which gives the results for k={format_quorums(scenario.quorums)}."
+        return
+    has_acks = len(scenario.acks) > 1
+    for block, trials in groupby(plan(scenario), key=lambda trial: trial.block):
+        order = (f"{trial.k} {trial.ack}" if has_acks else str(trial.k) for trial in trials)
+        yield f"Order of k in block {block + 1}: {', '.join(order)}."
 
 
 # --------------------------------------------------------------------------------------------------

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from orchestration.analysis.stats import STATISTICS
+from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
@@ -136,7 +137,7 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
             name,
             duration_s,
             *_fault(configuration, rows),
-            _describe_results(configuration, page_decimals(summary.configurations)),
+            _describe_results(run, configuration, page_decimals(summary.configurations)),
         )
     yield from _unmeasured(run, summary)
     for outcome in summary.thresholds:
@@ -160,7 +161,7 @@ def _fault(configuration: Configuration, rows: Sequence[TrialRow]) -> tuple[Faul
     return None, "", ""
 
 
-def _describe_results(configuration: Configuration, decimals: int) -> str:
+def _describe_results(run: Run, configuration: Configuration, decimals: int) -> str:
     rates = [
         f"{name} {rate:,.1f}/s"
         for name, rate in (
@@ -175,6 +176,8 @@ def _describe_results(configuration: Configuration, decimals: int) -> str:
         if (value := getattr(configuration.response_ms, name)) is not None
     ]
     counts = f"{count(configuration.trials, 'trial')}, {count(configuration.headline_ok, 'sample')}"
+    if is_derived(run, configuration.k):
+        counts = f"derived from k=0: {counts}"
     return "\n".join(
         [
             f"{counts}, errors: {sections.errors(configuration)}",

@@ -19,21 +19,17 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from orchestration.config.scenario import (
-    TRIAL_OVERHEAD_S,
-    burn_ins,
-    expected_loading_s,
-    expected_trial_s,
-    plan,
-)
+from orchestration.commands.sweep.quick import measure_quickly
+from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
 from orchestration.errors import QuorumeterError
 from orchestration.runner.pilot import run_pilot
+from orchestration.runner.progress import announcement
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
-from orchestration.text import series
+from orchestration.text import count, series
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Iterable
 
     from orchestration.config.scenario import PlannedTrial, Scenario
     from orchestration.runner.measurement import Measurement
@@ -46,18 +42,12 @@ is unsuitable for the measurement, and the report should say so."""
 NAMED_ERRORS: Final = 3
 
 
-def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial]) -> float:
-    """Return how long the missing trials of a sweep should take, with their burn-ins."""
-    missing = [trial for trial in plan(scenario) if trial not in done]
-    in_use = {scenario.cluster_of(trial) for trial in missing}
-    warming = [trial for trial in burn_ins(scenario) if scenario.cluster_of(trial) in in_use]
-    runs = {scenario.run_of(trial) for trial in (*warming, *missing)}
-    trials_s = sum(expected_trial_s(scenario, run.k) + TRIAL_OVERHEAD_S for run in runs)
-    return expected_loading_s(scenario) + trials_s
-
-
 def in_plan_order(measurement: Measurement) -> None:
     """Measure all missing trials of the plan, after the pilot or a burn-in on each cluster."""
+    if measurement.scenario.is_quick:
+        measure_quickly(measurement)
+        return
+    announced_duration_s = measurement.scenario.duration_s
     warming: Iterable[PlannedTrial] = burn_ins(measurement.scenario)
     if (pilot := measurement.pilot) and pilot.rate_per_s is None:
         with measurement.progress.running(len(plan(measurement.scenario))):
@@ -66,9 +56,10 @@ def in_plan_order(measurement: Measurement) -> None:
     trials = plan(scenario)
     missing = [trial for trial in trials if trial not in measurement.done]
     in_use = {scenario.cluster_of(trial) for trial in missing}
-    # A quick sweep repeats no trials, because it is as easy to run all of it again.
-    most_repeats = 0 if scenario.is_quick else math.ceil(REPEATED_SHARE * len(trials))
+    most_repeats = math.ceil(REPEATED_SHARE * len(trials))
     expected_s = expected_measuring_s(scenario, measurement.done)
+    if scenario.duration_s != announced_duration_s:
+        measurement.progress.say(announcement(count(len(missing), "longer trial"), expected_s))
     with measurement.progress.running(len(trials), expected_s, done=len(measurement.done)):
         for trial in warming:
             if scenario.cluster_of(trial) in in_use:

@@ -4,6 +4,7 @@ import itertools
 import json
 from collections import Counter
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 from hypothesis import given
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 from orchestration.analysis.links import same_links
 from orchestration.compat import renamed
 from orchestration.config.scenario import (
+    QUORUM_COMMAND_S,
     PlannedTrial,
     Scenario,
     burn_ins,
@@ -191,3 +193,13 @@ def test_a_scenario_comes_back_from_its_json():
     for scenario in (SCENARIO, odd):
         stored = json.loads(json.dumps(scenario.as_dict()))
         assert Scenario.from_dict(stored, scenario.cluster) == scenario
+
+
+def test_the_expected_duration_includes_each_run_of_the_quorum_command():
+    plain = replace(SCENARIO, cluster=EXISTING, acks=("",))
+    location = Attached("http://127.0.0.1:1", quorum_command="./set-k")
+    managed = replace(plain, cluster=replace(EXISTING, location=location))
+    ks = [None, max(managed.quorums), *(trial.k for trial in plan(managed)), None]
+    changes = sum(before != after for before, after in pairwise(ks))
+    added_s = expected_duration_s(managed) - expected_duration_s(plain)
+    assert added_s == pytest.approx(changes * QUORUM_COMMAND_S)

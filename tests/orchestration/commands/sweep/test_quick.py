@@ -42,7 +42,7 @@ def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
         return good_result()
 
     _, run = run_sweep(tmp_path, cluster, trial)
-    assert (len(runs), cluster.quorums) == (SCENARIO.trials, [0] * (1 + SCENARIO.trials))
+    assert (len(runs), cluster.quorums) == (SCENARIO.trials, [0] * SCENARIO.trials)
     assert [(row["block"], row["k"]) for row in rows(run)] == [
         (planned.block, planned.k) for planned in plan(SCENARIO)
     ]
@@ -53,7 +53,27 @@ def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
         assert row["service_ms"]["p99"] == pytest.approx(0.9 + wait_ms, rel=0.001)
         assert row["send_delay_ms"]["p99"] == pytest.approx(0.1, rel=0.001)
     stored = read_run(run.path)
-    assert "--quick" in str(document(stored, summarise(stored)).warnings)
+    report = document(stored, summarise(stored))
+    assert "--quick" in str(report.warnings)
+    assert "derived from 2 trials at k=0" in report.sentence
+    assert [row[-1] for row in report.table.rows] == ["measured", "derived"]
+    assert "after each of 2 trials" in report.check.text
+
+
+@pytest.mark.parametrize("is_overloaded", [False, True])
+def test_a_pilot_runs_only_if_the_first_trial_is_overloaded(tmp_path, is_overloaded):
+    def trial(index):
+        cpu_share = 1.0 if is_overloaded and index == 0 else 0.1
+        return replace(good_result(), generator_cpu_share=cpu_share)
+
+    cluster = TimingCluster()
+    run = test_sweep.new_run(tmp_path, pilot={"default_rate_per_s": SCENARIO.rate_per_s})
+    test_sweep.carry_on(run, cluster, trial)
+    stored = read_run(run.folder.path)
+    assert [row.generator_cpu_share for row in stored.rows] == [0.1] * len(plan(SCENARIO))
+    assert bool(stored.set_aside) is is_overloaded
+    assert len(cluster.quorums) == SCENARIO.trials + len(stored.set_aside)
+    assert stored.manifest.pilot.rate_per_s is not None
 
 
 def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):
