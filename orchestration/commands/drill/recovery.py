@@ -53,7 +53,7 @@ class Recovery:
         self._first_ns: int | None = None
         self._now_ns = self._success_ns = self._silence_ns = 0
         self._usual_ns = 0  # of the slowest request in the baseline
-        self._has_worked = self._has_slowed = False
+        self._has_worked = False
 
     def add(self, line: Line) -> bool:
         """Take the next line of `attribute_exceptions`, and return whether it is a failure."""
@@ -133,12 +133,17 @@ class Recovery:
         delay_ns = success.end_ns - success.start_ns - self._usual_ns_of(kind)
         is_unchecked_write = is_write(kind.name) and not success.is_checked and not success.is_setup
         for start_ns, end_ns in outage.gaps:
-            if success.start_ns < end_ns and delay_ns > min(HANG_NS, (end_ns - start_ns) / 2):
-                self._has_slowed = True
+            # A short delay in the middle of an outage is noise, and not a wait for the database.
+            needed_ns = (end_ns - start_ns) / 2
+            if success.end_ns > end_ns - LEAD_NS:
+                needed_ns = min(needed_ns, HANG_NS)
+            if success.start_ns < end_ns and delay_ns > needed_ns:
+                kind.has_waited = True
             is_inside = (
                 start_ns + MIN_GAP_NS < success.start_ns <= success.end_ns < end_ns - LEAD_NS
             )
-            if is_unchecked_write and is_inside:
+            # An application with a weaker quorum can resume writing before the drill does.
+            if is_unchecked_write and is_inside and not kind.has_waited:
                 kind.is_suspicious = True
 
     def _usual_ns_of(self, series: Series | None) -> int:
@@ -181,13 +186,16 @@ class Recovery:
         kinds = self._results(self._by_kind, hanging_kinds)
         errors = sum(kind.errors for kind in kinds)
         was_down = any(outage.downtime_s * NS_PER_S > MIN_GAP_NS for outage in self._outages)
-        is_observed = bool(errors or hanging_names) or self._has_slowed or not was_down
+        has_waited = any(series.has_waited for series in self._by_kind.values())
+        is_observed = bool(errors or hanging_names) or has_waited or not was_down
+        if not is_observed:
+            kinds = [replace(kind, downtime_at_most_s=None) for kind in kinds]
         resumed_ns = self._outages[-1].end_ns if self._outages else 0
         is_recovered = self._success_ns > resumed_ns and all(kind.is_recovered for kind in kinds)
         bounds_s = [
             kind.downtime_at_most_s for kind in kinds if kind.downtime_at_most_s is not None
         ]
-        is_bounded = is_observed and is_recovered and len(bounds_s) == len(kinds)
+        is_bounded = is_recovered and len(bounds_s) == len(kinds)
         return ApplicationResult(
             downtime_s=max(kind.downtime_s for kind in kinds),
             downtime_at_least_s=max(kind.downtime_at_least_s for kind in kinds),
@@ -211,7 +219,15 @@ class Recovery:
         results = []
         for request in self._results(self._by_name, hanging):
             kind = by_kind.get(self._kinds.kind_of(request.name), request)
-            results.append(replace(request, is_recovered=kind.is_recovered, state=kind.state))
+            most_s = None if kind.downtime_at_most_s is None else request.downtime_at_most_s
+            results.append(
+                replace(
+                    request,
+                    is_recovered=kind.is_recovered,
+                    state=kind.state,
+                    downtime_at_most_s=most_s,
+                )
+            )
         return results
 
     def _results(self, known: dict[str, Series], hanging: dict[str, int]) -> list[RequestResult]:

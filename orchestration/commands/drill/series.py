@@ -141,13 +141,14 @@ class Series:
 
     Attributes:
         is_recurring: whether it is also sent after users have started, unlike most logins.
+        has_waited: whether a request waited for the database, and then succeeded.
         is_suspicious: whether a write succeeded, unchecked, while the database took no writes.
     """
 
     def __init__(self, name: str, settle_ns: int) -> None:
         self.name, self._settle_ns = name, settle_ns
         self.baseline, self.errors = Baseline(), _Errors()
-        self.is_recurring = self.is_suspicious = False
+        self.is_recurring = self.has_waited = self.is_suspicious = False
         self._gaps = _Gaps()
         self._fault = Fault(0, 0)
         self._episode: _Episode | None = None
@@ -293,7 +294,9 @@ class Series:
             failing_share = round(sum(outcomes) / len(outcomes), 3) if outcomes else 1.0
         if hung_ns is not None:
             gaps.add_trouble(hung_ns, now_ns, self.usual_ns or 0)
-            state, slowest_ns = "hanging", max(slowest_ns, now_ns - hung_ns)
+            slowest_ns = max(slowest_ns, now_ns - hung_ns)
+            if state != "failing":
+                state = "hanging"
         is_frequent = self.baseline.is_frequent(baseline_end_ns)
         downtime_ns = gaps.around_run_ns if is_frequent else gaps.least_ns
         # Nobody waits for a login between the starts of two users.

@@ -160,6 +160,18 @@ def test_request_that_hangs_beside_successes_has_not_recovered():
     assert (recovery.result().is_broken, recovery.result().downtime_at_most_s) == (True, None)
 
 
+@pytest.mark.parametrize(("end_s", "is_observed"), [(12, False), (RESUMED_S, True)])
+def test_slow_request_shows_the_outage_only_if_it_waited_for_the_database(end_s, is_observed):
+    result = result_of(*steady("a"), response("a", end_s, took_s=1.5))
+    assert result.is_observed is is_observed
+    assert (named(result, "a").downtime_at_most_s is not None) is is_observed
+
+
+def test_write_that_waited_may_resume_before_the_drills_writes():
+    lines = [*steady("POST /a", end_s=START_S), *steady("POST /a", 13.1)]
+    assert bounds(result_of(*lines, response("POST /a", 13, took_s=3))) == about(3, 3)
+
+
 def test_endless_stream_does_not_hang():
     assert result_of(*down("a", RESUMED_S), *waiting("GET /events", 1, END_S)).is_recovered
 
