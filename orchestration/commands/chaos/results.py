@@ -29,6 +29,7 @@ from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.runs.folder import CHAOS
 from orchestration.runs.pilot import Pilot
+from orchestration.runs.record_lines import read_records
 from orchestration.runs.records import RunHeader, read_manifest
 from orchestration.text import ABSENT, count, exact, fixed, plural, series, share
 
@@ -179,9 +180,9 @@ def read(run_dir: Path) -> ChaosRun:
         manifest=manifest,
         rounds=[
             _completed(round_, manifest.plan)
-            for round_ in _read_records(run_dir / ROUNDS_FILE, Round)
+            for round_ in read_records(run_dir / ROUNDS_FILE, Round)
         ],
-        parts=[_reworded(part) for part in _read_records(run_dir / PARTS_FILE, Part)],
+        parts=[_reworded(part) for part in read_records(run_dir / PARTS_FILE, Part)],
     )
 
 
@@ -223,15 +224,6 @@ def _reworded(part: Part) -> Part:
 def append(path: Path, record: Round | Part) -> None:
     with path.open("ab") as file:
         file.write(msgspec.json.encode(record) + b"\n")
-
-
-def _read_records(path: Path, record_type: Any) -> list[Any]:
-    """Return the records of a file, without a truncated last line."""
-    try:
-        lines = path.read_bytes().split(b"\n")[:-1]
-    except OSError:
-        return []
-    return [msgspec.json.decode(line, type=record_type) for line in lines]
 
 
 # --------------------------------------------------------------------------------------------------

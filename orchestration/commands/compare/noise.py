@@ -16,6 +16,7 @@ from orchestration.commands.compare.metrics import (
     values_of,
 )
 from orchestration.compat import renamed
+from orchestration.input_files import NOISE_FLOOR, read_json
 from orchestration.runs.folder import timestamp
 from orchestration.runs.records import UnreadableRunError
 from orchestration.system.machine import machine
@@ -78,7 +79,7 @@ class _Conditions(msgspec.Struct):
 def read_noise_floor(path: Path) -> NoiseFloor:
     """Return the noise floor in a file; `schema` keeps the file's value, even the oldest."""
     try:
-        content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        content = read_json(path, NOISE_FLOOR, dict[str, Any])
         schema = content.get("schema")
         if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
             raise UnreadableRunError(

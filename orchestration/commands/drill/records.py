@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from operator import itemgetter
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Final, Literal, TypeVar
 
 import msgspec
 
@@ -23,6 +23,7 @@ from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation
 from orchestration.load.contract import request_log
 from orchestration.runs.folder import DRILL
+from orchestration.runs.record_lines import damaged_line, read_records
 from orchestration.runs.records import RunHeader, read_manifest
 
 HISTORY_FILE: Final = "history.jsonl"
@@ -189,9 +190,9 @@ class DrillRun(msgspec.Struct, frozen=True):
     def attempts(self) -> Iterator[Attempt]:
         """Yield the writes in the order in which they ended."""
         path, previous_ns = self.folder / HISTORY_FILE, 0
-        for line_number, attempt in enumerate(_read_lines(path, Attempt), 1):
+        for line_number, attempt in enumerate(read_records(path, Attempt), 1):
             if attempt.end_ns < previous_ns:
-                raise _damaged(path, line_number, "it ends before the previous line")
+                raise damaged_line(path, line_number, "it ends before the previous line")
             previous_ns = attempt.end_ns
             yield attempt
 
@@ -201,10 +202,10 @@ class DrillRun(msgspec.Struct, frozen=True):
 
     def requests(self) -> Iterator[request_log.Line]:
         """Yield the log of the application's requests, in the order of time."""
-        return _read_lines(self.requests_path, request_log.Line)
+        return read_records(self.requests_path, request_log.Line)
 
     def events(self, event_type: type[Record]) -> Iterator[Record]:
-        events = _read_lines(self.folder / EVENTS_FILE, Event)
+        events = read_records(self.folder / EVENTS_FILE, Event)
         return (event for event in events if isinstance(event, event_type))
 
     def trigger_ns(self) -> int | None:
@@ -232,27 +233,6 @@ def read(folder: Path) -> DrillRun:
         problem = str(error).rstrip(".")
     raise UsageError(
         f"{folder} cannot be read as a drill ({problem}). To list your runs, use `quorumeter runs`."
-    )
-
-
-def _read_lines(path: Path, record_type: Any) -> Iterator[Any]:
-    """Yield the records of a file, without a truncated last line."""
-    if not path.exists():
-        return
-    decode = msgspec.json.Decoder(record_type).decode
-    with path.open("rb") as file:
-        for line_number, line in enumerate(file, 1):
-            try:
-                yield decode(line)
-            except (msgspec.MsgspecError, ValueError) as problem:
-                if line.endswith(b"\n"):
-                    raise _damaged(path, line_number, problem) from problem
-
-
-def _damaged(path: Path, line_number: int, problem: object) -> UsageError:
-    return UsageError(
-        f"{path}, line {line_number} is damaged ({problem}). Restore the file from a copy, or "
-        "repair that line."
     )
 
 

@@ -14,6 +14,7 @@ from orchestration.config.limits import format_quorums
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
 from orchestration.findings.shown import TOO_LOW, UNRELIABLE, Shown, shown_latency
+from orchestration.input_files import RUN_DOCUMENT, read_json
 from orchestration.report import charts as report_charts
 from orchestration.report import marks, sections
 from orchestration.report.charts import GREY, MAIN_SIZE_INCHES
@@ -273,7 +274,7 @@ def read(run_dir: Path) -> SearchRun:
 def _stored(run_dir: Path, run: Run) -> dict[int, QuorumResult]:
     """Return `SearchRun.stored`."""
     try:
-        content = msgspec.json.decode((run_dir / "saturation.json").read_bytes(), type=dict)
+        content = read_json(run_dir / "saturation.json", RUN_DOCUMENT, dict)
         results = msgspec.convert(content["results"], list[QuorumResult])
     except (OSError, LookupError, msgspec.MsgspecError):
         return {}  # then results are computed from the trials

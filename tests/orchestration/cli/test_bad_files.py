@@ -44,6 +44,7 @@ def make_deep(path):
     [
         "check huge.py",
         "check /dev/zero",
+        "compare run run --noise huge.py",
         "predict --delay huge.py",
         "sweep --scenario huge.py",
         "sweep --scenario /dev/zero",
@@ -60,6 +61,7 @@ def make_deep(path):
 )
 def test_oversized_file_is_refused_with_its_limit(quorumeter, line):
     make_huge(Path("huge.py"))
+    Path("run").symlink_to(EXAMPLE)
     code, message = quorumeter(line)
     assert code == ExitCode.USAGE
     assert "iB, the limit for " in message
@@ -86,6 +88,8 @@ RUN_FILES = [
     "manifest.json",
     "trials.jsonl",
     "set_aside.jsonl",
+    "chaos/rounds.jsonl",
+    "drill/history.jsonl",
 ]
 
 
@@ -126,7 +130,9 @@ def test_without_a_home_only_commands_with_state_fail_and_name_the_variable(
     assert quorumeter("down")[0] == ExitCode.OK
 
 
-@pytest.mark.parametrize("line", ["sweep --quick", "chaos", "advise run"])
+@pytest.mark.parametrize(
+    "line", ["sweep --quick", "chaos", "advise run", "compare run run --out reports/new"]
+)
 def test_unwritable_output_folder_names_the_option(quorumeter, line):
     Path("run").symlink_to(EXAMPLE)
     Path("reports").touch()
