@@ -30,6 +30,7 @@ from orchestration.system.terminal import make_console
 from tests.docs.pages import ROOT
 
 EXAMPLE = ROOT / "reports" / "example"
+DEFAULT_SWEEP = EXAMPLE / "default"
 README = ROOT / "README.md"
 GUIDES = ROOT / "docs" / "guides"
 # A region with three zones, and a distant follower. The leader is in zone a.
@@ -59,6 +60,8 @@ def measure(scratch, further):
     for command, (folder, *options) in RUNS.items():
         quorumeter(command, *options, *further, here=scratch)
         keep(scratch / "reports" / "latest", EXAMPLE / folder)
+    quorumeter("sweep", *further, here=scratch)
+    keep(scratch / "reports" / "latest", DEFAULT_SWEEP)
 
 
 def measure_scenes(scratch):
@@ -86,7 +89,12 @@ def keep(run, folder):
 def draw():
     """Rebuild all reports, and the generated parts of the pages, from the stored results."""
     folders = [(EXAMPLE / folder).relative_to(ROOT) for folder, *_ in RUNS.values()]
-    for folder in (*folders, "reports/example/shop", "reports/example/drill"):
+    for folder in (
+        *folders,
+        "reports/example/default",
+        "reports/example/shop",
+        "reports/example/drill",
+    ):
         quorumeter("report", folder)
     quorumeter("advise", *folders, "--out", EXAMPLE.relative_to(ROOT))
     for path in EXAMPLE.rglob("*.*"):
@@ -170,7 +178,7 @@ def with_prediction(page):
 
 
 PARTS = {
-    README: lambda page: with_run(EXAMPLE, with_figures(page)),
+    README: lambda page: with_run(DEFAULT_SWEEP, with_figures(page)),
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
     GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),

@@ -133,6 +133,12 @@ def test_page_has_the_figures_of_the_example(page):
     assert example.PARTS[page](text) == text
 
 
+def test_readme_has_the_distance_of_the_default_sweep_from_theory():
+    cells = json.loads((example.DEFAULT_SWEEP / "summary.json").read_text("utf-8"))["cells"]
+    furthest_ms = max(abs(cell["residual_ms"]["mean"]) for cell in cells)
+    assert f"within {furthest_ms:.1f} ms" in example.README.read_text("utf-8")
+
+
 def test_fields_of_a_prediction_are_explained():
     wanted = names_of(Prediction) | names_of(Guarantees) | names_of(ZoneFailure)
     assert wanted <= set(inline_code_of(COMMANDS))
