@@ -32,6 +32,8 @@ from orchestration.trials.locust_process import LocustProcesses, describe_exit
 BASELINE_NS: Final = 5 * NS_PER_S
 BASELINE_REQUESTS: Final = 60
 LONGEST_BASELINE_NS: Final = 15 * NS_PER_S
+# A TaskSet can repeat its `on_start` forever.
+LONGEST_SETUP_NS: Final = 60 * NS_PER_S
 # Reading the log competes with the writers for the interpreter.
 READ_EVERY_NS: Final = NS_PER_S // 2
 _decode: Final = msgspec.json.Decoder(Line).decode
@@ -100,14 +102,19 @@ class Application:
         Raises:
             QuorumeterError: All of their requests have failed, or all users have stopped.
         """
-        first, has_worked, responses = None, False, 0
+        first, has_worked = None, False
+        # What users send in `on_start` does not show what is normal for their tasks.
+        tasks_since_ns, task_requests = 0, 0
         for line in attribute_exceptions(self._run.requests()):
             if isinstance(line, Response):
                 first, has_worked = first or line, has_worked or not line.error
-                responses += 1
+                if line is first or (not task_requests and not line.error):
+                    tasks_since_ns = min(line.end_ns, first.end_ns + LONGEST_SETUP_NS)
+                if not line.is_setup:
+                    task_requests += 1
             has_stopped = isinstance(line, Waiting) and line.running_users == 0
-            needed_ns = BASELINE_NS if responses >= BASELINE_REQUESTS else LONGEST_BASELINE_NS
-            is_due = first is not None and line.end_ns - first.end_ns >= self._ramp_ns + needed_ns
+            needed_ns = BASELINE_NS if task_requests >= BASELINE_REQUESTS else LONGEST_BASELINE_NS
+            is_due = first is not None and line.end_ns - tasks_since_ns >= self._ramp_ns + needed_ns
             if first and not has_worked and (is_due or has_stopped):
                 raise QuorumeterError(
                     f"No request of the application succeeded; {first.name} failed with "

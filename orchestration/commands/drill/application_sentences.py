@@ -86,8 +86,21 @@ def warnings(app: ApplicationResult) -> Iterator[Caution]:
             f"{_names(failed_before)} already failed before the fault.",
             "Such errors count only while they are clearly more common, so fix their cause.",
         )
+    if little_known := [kind for kind in app.kinds_in("failing") if _may_be_normal(kind)]:
+        yield Caution(
+            f"{_names(little_known)} had too few responses before the fault to show that these "
+            "errors are new.",
+            "Raise `--users`, and accept expected errors with `catch_response`.",
+        )
     if not app.is_broken:
         yield from _too_few_requests(app)
+
+
+def _may_be_normal(kind: RequestResult) -> bool:
+    """Whether the baseline could have missed errors that are this common."""
+    if not kind.baseline_requests:
+        return True
+    return (kind.failing_share or 0.0) <= greatest_share(0, kind.baseline_requests)
 
 
 def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:

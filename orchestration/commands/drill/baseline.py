@@ -5,7 +5,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
-from orchestration.commands.drill.kinds import without_ids
+from orchestration.commands.drill.kinds import is_write, without_ids
 from orchestration.commands.drill.records import NS_PER_S
 from orchestration.load.contract.request_log import Response
 
@@ -18,7 +18,7 @@ _LOGIN_OR_ERROR_PAGE: Final = re.compile(r"(log|sign)[-_]?[io]n|session|error", 
 
 @dataclass(slots=True)
 class Baseline:
-    """``success_ns`` is when the last success ended."""
+    """``success_ns`` is when the last success ended. A destination is empty without a redirect."""
 
     successes: int = 0
     failures: int = 0
@@ -26,7 +26,7 @@ class Baseline:
     slowest_ns: int = 0
     success_ns: int = 0
     _steady_since_ns: int = 0
-    _redirects: set[str] = field(default_factory=set)
+    _destinations: set[str] = field(default_factory=set)
 
     def add(self, response: Response) -> None:
         self.slowest_ns = max(self.slowest_ns, response.end_ns - response.start_ns)
@@ -38,8 +38,7 @@ class Baseline:
             self._steady_since_ns = response.end_ns
         self.successes += 1
         self.success_ns = response.end_ns
-        if response.redirect:
-            self._redirects.add(without_ids(response.redirect))
+        self._destinations.add(_destination(response))
 
     def is_frequent(self, end_ns: int) -> bool:
         """Whether successes had no gap in the last seconds of the baseline."""
@@ -50,14 +49,20 @@ class Baseline:
 
     def error_of(self, response: Response) -> str:
         """Return Locust's error, or `REDIRECTED` for a success that has a new destination."""
-        if response.error or not response.redirect or not self.successes:
+        destination = _destination(response)
+        if response.error or not self.successes or destination in self._destinations:
             return response.error
-        if without_ids(response.redirect) in self._redirects:
-            return ""
-        # A request that normally redirects may lead to a new page each time.
-        if self._redirects and not _LOGIN_OR_ERROR_PAGE.search(response.redirect):
-            return ""
-        return REDIRECTED
+        if not destination:
+            # A form that normally redirects is shown again if it cannot be saved.
+            return REDIRECTED if is_write(response.name) else ""
+        return "" if self._is_own_page(destination) else REDIRECTED
+
+    def _is_own_page(self, destination: str) -> bool:
+        """Whether requests lead to pages of their own, such as /posts/TITLE, and this is one."""
+        are_varied = 2 * len(self._destinations) > self.successes
+        if not are_varied or _LOGIN_OR_ERROR_PAGE.search(destination):
+            return False
+        return any(_section(known) == _section(destination) for known in self._destinations)
 
     def most_errors_in(self, requests: int) -> float:
         """Return how many usual errors chance can explain among this many requests."""
@@ -66,3 +71,11 @@ class Baseline:
         # Laplace's estimate, plus three standard deviations, plus a margin for small counts.
         share = (self.failures + 1) / (self.failures + self.successes + 2)
         return requests * share + 3 * math.sqrt(requests * share * (1 - share)) + 2
+
+
+def _destination(response: Response) -> str:
+    return without_ids(response.redirect)
+
+
+def _section(path: str) -> list[str]:
+    return path.split("/")[:2]

@@ -235,7 +235,8 @@ def _requests(requests: Sequence[RequestResult]) -> Table:
 
 def _request_downtime(request: RequestResult) -> str:
     if request.state == "failing":
-        return f"{share(request.failing_share)} still fail"
+        verb = "fail" if request.errors else "hang"
+        return f"{share(request.failing_share)} still {verb}"
     if request.state == "hanging":
         return "still hangs"
     return ABSENT if request.downtime_at_most_s == 0 else application_sentences.downtime(request)

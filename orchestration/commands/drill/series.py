@@ -312,6 +312,7 @@ class Series:
             ),
             is_recovered=hung_ns is None and (not self._episode or self._is_confirmed(now_ns)),
             failing_share=failing_share,
+            baseline_requests=self.baseline.successes + self.baseline.failures,
             relapses=self._relapses,
             streak=self._streak,
             errors=self.errors.counted,

@@ -78,6 +78,7 @@ class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
     downtime_at_least_s: float = 0.0
     downtime_at_most_s: float | None = None
     failing_share: float | None = None
+    baseline_requests: int = 0
     relapses: int = 0
     streak: int = 0
 

@@ -180,14 +180,17 @@ def test_users_that_stop_are_reported_and_leave_the_database_measured(fail_over)
 
 def test_failure_of_a_standby_passes_with_users_that_start_gradually(start, servers):
     options = ("--trigger", "exit 0", "--settle", 3, "--expect", "no-failover", "--spawn-rate", 4)
-    _, drill = start("checking", *options, "--require", "downtime<1m and lost=0 and app_errors=0")
+    slow_start = LOCUSTFILE.replace('post("/login")', 'post("/login"); time.sleep(3)')
+    options += ("--require", "downtime<1m and lost=0 and app_errors=0")
+    _, drill = start("checking", *options, users=f"import time\n{slow_start}")
     drill.wait_for_output("running the trigger")
     servers.crash(1)
     assert drill.wait() == 0
     lines = drill.lines("application/requests.jsonl")
     logins_ns = [line["start_ns"] for line in lines if line.get("is_setup")]
     assert len(logins_ns) == 8
-    assert min(logins_ns) + 10**9 / 2 < max(logins_ns) < drill.summary["rounds"][0]["start_ns"]
+    assert min(logins_ns) + 10**9 / 2 < max(logins_ns)
+    assert drill.summary["rounds"][0]["start_ns"] - min(logins_ns) >= (3 + 2 + 5) * 10**9
 
 
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGKILL"])

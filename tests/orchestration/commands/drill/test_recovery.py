@@ -211,14 +211,20 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
     [
         ("", "/welcome", True),
         ("/orders/17", "/orders/18", False),
-        ("/posts/first", "/posts/second", False),
+        ("/posts/{}", "/posts/new-{}", False),
+        ("/posts/{}", "/drafts/{}", True),
+        ("/users/{}", "/users/sign_in", True),
+        ("/shop/home", "/shop/form", True),
+        ("/home", "", True),
         ("/orders/17", "/users/sign_in", True),
         ("/login", "/login", False),
     ],
 )
 def test_new_destination_of_a_redirect_is_an_error(before, after, is_broken):
-    lines = [replace(line, redirect=before) for line in steady("a", end_s=START_S)]
-    lines += [replace(line, redirect=after) for line in steady("a", START_S)]
+    lines = []
+    for length, line in enumerate(steady("POST /a"), 1):
+        path = before if line.end_ns < ns(START_S) else after
+        lines.append(replace(line, redirect=path.format("x" * length)))
     assert result_of(*lines).is_broken is is_broken
 
 
