@@ -200,6 +200,8 @@ def chaos(
     cluster = one_cluster(_with_promoter(cluster, chosen.pop("promoter")))
     request = ChaosRequest(cluster=cluster, kills=kills, **chosen)
     plan = chaos_command.plan_of(request, fresh_seed=limits.random_seed())
+    if not is_dry_run:
+        chaos_command.check_engine(plan)
     if not is_quiet and (notes := notes_on_defaults(cluster, plan)):
         print_note(" ".join(notes))
     pilot = planned_pilot(request, plan)

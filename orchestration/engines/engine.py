@@ -42,6 +42,7 @@ class Program:
             name.
         unless: a word in that output that identifies the other program.
         oldest: the oldest version that can be measured; empty if all can.
+        tools: the other programs of its installation that a local cluster runs.
     """
 
     name: str
@@ -53,6 +54,7 @@ class Program:
     unless: str = ""
     pypi: str = ""
     licence: str = ""
+    tools: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

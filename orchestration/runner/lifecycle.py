@@ -20,6 +20,8 @@ from typing import Any, Self
 
 import msgspec
 
+from orchestration.engines.base.programs import find_programs
+from orchestration.engines.registry import find
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ExitCode, QuorumeterError, UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_bytes
@@ -70,7 +72,12 @@ class ActiveRun:
             out: the root of all runs, in which ``name/TIMESTAMP`` is created; or an empty folder.
             name: the name of the scenario; by default that of the run type.
             details: the fields of the manifest that only this type of run has.
+
+        Raises:
+            ClusterError: A program that a local cluster needs is not installed.
         """
+        for engine in {spec.engine for spec in clusters if spec.place == "local"}:
+            find_programs(find(engine))
         started_at = now()
         if not isinstance(out, RunFolder):
             out = create_run_folder(out.resolve(), name or run_type, started_at)

@@ -229,7 +229,7 @@ def test_a_chaos_run_is_resumed_with_its_plan(tmp_path, monkeypatch):
     here_and_now(folder)
     before = json.loads((folder / "manifest.json").read_text())
     started = []
-    monkeypatch.setattr(chaos, "_check_engine", lambda _: None)
+    monkeypatch.setattr(chaos, "check_engine", lambda _: None)
     monkeypatch.setattr(
         chaos, "_run_on_cluster", lambda cluster_run, *_: started.append(cluster_run)
     )

@@ -65,8 +65,7 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     if request.rate_per_s is not None and request.rate_per_s < LEAST_RATE_PER_S:
         print_problem(
             f"At --rate {exact(request.rate_per_s)}, most faults occur while no write is in "
-            "flight, and such faults are not counted. Use a rate of at least "
-            f"{exact(LEAST_RATE_PER_S)}."
+            "flight, and such faults are not counted. Omit --rate."
         )
     if request.cluster.attach_url is None:
         return make_plan(request, fresh_seed=fresh_seed)
@@ -174,13 +173,12 @@ def chaos(
     is_json: bool,
 ) -> int:
     """Carry out a plan, write its report in any case, and return the exit code."""
-    _check_engine(plan)
     _confirm(plan, is_confirmed=is_confirmed)
     run = create_run(out, plan, label=label, pilot=pilot)
     return _run_and_report(run, plan, OutputOptions(is_quiet=is_quiet, is_json=is_json))
 
 
-def _check_engine(plan: ChaosPlan) -> None:
+def check_engine(plan: ChaosPlan) -> None:
     if why_not := availability(find(plan.cluster.engine)).why_not:
         raise ClusterError(why_not)
 
@@ -220,7 +218,7 @@ def resume(
     if is_dry_run:
         return dry_run(plan, is_json=is_json, pilot=manifest.pilot)
     run = ActiveRun.reopen(folder)
-    _check_engine(plan)
+    check_engine(plan)
     _confirm(plan, is_confirmed=is_confirmed)
     run.manifest["plan"] |= plan.as_dict()
     run.manifest.setdefault("clusters", msgspec.to_builtins([plan.cluster]))

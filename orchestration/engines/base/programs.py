@@ -21,14 +21,36 @@ def find_program(wanted: Program) -> Path:
     """The path of an engine's program.
 
     Raises:
-        ClusterError: It is not installed; the message says how to install it.
+        ClusterError: It or one of its tools is not installed; the message says how to install it.
     """
+    problems = []
     for path in _candidates(wanted):
         # Valkey's packages also include a redis-server.
         version_text = _output(path, "--version") if wanted.says or wanted.unless else ""
-        if wanted.says in version_text and not (wanted.unless and wanted.unless in version_text):
+        if wanted.says not in version_text or (wanted.unless and wanted.unless in version_text):
+            continue
+        missing = [name for name in wanted.tools if not tool_of(path, name).exists()]
+        if not missing:
             return path
-    raise ClusterError(_how_to_install(wanted))
+        problems.append(f"{missing[0]} was not found beside {path}.")
+    problem = problems[0] if problems else f"{wanted.name} was not found."
+    raise ClusterError(f"{problem} {_how_to_install(wanted)}")
+
+
+def find_programs(engine: Engine) -> list[Path]:
+    """Return the programs of a local cluster, its server first. Raises as `find_program` does."""
+    return [find_program(wanted) for wanted in (engine.program, *engine.companions) if wanted.name]
+
+
+def tool_of(server: Path, name: str) -> Path:
+    """Return the path of another program of a server's installation, which may not exist."""
+    # Debian has some servers in sbin, and their tools in bin.
+    paths = [
+        folder / f"{name}{server.suffix}"
+        for path in (server.resolve(), server)
+        for folder in (path.parent, path.parent.parent / "bin")
+    ]
+    return next((path for path in paths if path.exists()), paths[0])
 
 
 def _how_to_install(program: Program) -> str:
@@ -42,7 +64,7 @@ def _how_to_install(program: Program) -> str:
     version = f"version {program.oldest} or later" if program.oldest else "it"
     how = f" with {' or '.join(ways)}" if ways else ""
     licence = f" It is licensed under the {program.licence}." if program.licence else ""
-    return f"{program.name} was not found. Install {version}{how}.{licence}"
+    return f"Install {version}{how}.{licence}"
 
 
 def _candidates(wanted: Program) -> Iterator[Path]:
@@ -108,7 +130,7 @@ def availability(engine: Engine) -> Availability:
     if not engine.program.name:
         return Availability()
     try:
-        program, *_ = map(find_program, (engine.program, *engine.companions))
+        program, *_ = find_programs(engine)
     except ClusterError as problem:
         return Availability(why_not=str(problem))
     if why := engine.missing_client():

@@ -66,6 +66,7 @@ MARIADB: Final = MysqlFamily(
         places=("/usr/sbin/mariadbd", "/usr/sbin/mysqld"),
         package="mariadb-server",
         says="MariaDB",  # MySQL has a mysqld, too
+        tools=("mariadb-install-db", "mariadb-dump", "mariadb"),
     ),
     has_password=True,
     password_variable="MYSQL_PWD",  # noqa: S106 - a name
@@ -128,6 +129,7 @@ MYSQL: Final = replace(
         conda="mysql-server mysql-client",
         unless="MariaDB",
         oldest="8.0.30",
+        tools=("mysqldump", "mysql"),
     ),
     settings={
         name.replace("master", "source"): values for name, values in MARIADB.settings.items()

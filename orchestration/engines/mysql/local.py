@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.ownership import give, write_secret
+from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
@@ -188,12 +189,6 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     def _make_database(self) -> None:
         """Create the folder `EMPTY`."""
 
-    def _tool(self, name: str) -> Path:
-        """Another program of the same installation."""
-        beside = self.program.with_name(name)
-        # Debian has the server in sbin, and its tools in bin.
-        return beside if beside.exists() else self.program.parents[1] / "bin" / name
-
     @abstractmethod
     def _copy_data(self, url: str) -> None:
         """Copy the primary's data to an empty server, with the position where replication resumes.
@@ -223,7 +218,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     def _client(self, name: str, url: str) -> list[str | Path]:
         """The command of a client program, which reads the password from MYSQL_PWD."""
         login = (f"--host={HOST}", f"--port={urlsplit(url).port}", f"--user={USER}")
-        return [self._tool(name), "--no-defaults", *login, *self.client_options]
+        return [tool_of(self.program, name), "--no-defaults", *login, *self.client_options]
 
     def _follow(self, index: int) -> None:
         """Have a server replicate from the primary, starting where its data ends."""

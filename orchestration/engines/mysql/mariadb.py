@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.base.cluster import by_location
+from orchestration.engines.base.programs import tool_of
 from orchestration.engines.mysql.attached import AttachedSemiSync
 from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
 from orchestration.engines.mysql.queries import SemiSyncQueries
@@ -55,7 +56,7 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
     def _make_database(self) -> None:
         words = {"datadir": self.home / EMPTY, "auth-root-authentication-method": "normal"}
         self.run(
-            self._tool("mariadb-install-db"),
+            tool_of(self.program, "mariadb-install-db"),
             "--no-defaults",
             *(f"--{name}={value}" for name, value in words.items()),
             "--skip-test-db",

@@ -7,6 +7,9 @@ from orchestration.engines.engine import OWN_RULE, Manual, Program
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.postgres import POSTGRES
 
+SERVER: Final = replace(
+    POSTGRES.program, tools=(*POSTGRES.program.tools, "pg_ctl", "pg_controldata", "pg_isready")
+)
 PATRONI: Final = replace(
     POSTGRES,
     name="patroni",
@@ -21,7 +24,7 @@ PATRONI: Final = replace(
         "commit. Unless strict mode is on, commits stop waiting when no standby is left."
     ),
     program=Program("patroni", pypi="patroni[etcd3]", oldest="4.1"),
-    companions=(POSTGRES.program, ETCD.program),
+    companions=(SERVER, ETCD.program),
     agent_of=POSTGRES.name,
     settings={
         "synchronous_mode": {

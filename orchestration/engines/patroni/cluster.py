@@ -19,9 +19,8 @@ from orchestration.engines.base.ownership import reachable, reachable_script, wr
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
-from orchestration.engines.patroni import runbook
+from orchestration.engines.patroni import SERVER, runbook
 from orchestration.engines.polling import wait_until
-from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.local import (
     PARAMETERS,
     USER,
@@ -56,7 +55,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
 
     def launch(self, ports: Sequence[int]) -> None:
         self._script, self._variables = reachable_script(self.program, self.account, self.home)
-        self._server = reachable(find_program(POSTGRES.program), self.account, self.home).resolve()
+        self._server = reachable(find_program(SERVER), self.account, self.home).resolve()
         self._api_ports = free_ports(len(ports))
         store = self._start_etcd()
         for index, port in enumerate(ports):

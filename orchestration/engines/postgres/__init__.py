@@ -80,6 +80,7 @@ POSTGRES: Final = Postgres(
         package="postgresql",
         conda="postgresql",
         oldest="14",
+        tools=("initdb", "pg_basebackup", "psql"),
     ),
     pgbench=Program(
         "pgbench",

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.ownership import give, write_secret
+from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import runbook
@@ -169,8 +170,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
         password.unlink()
 
     def _program(self, name: str) -> Path:
-        """Another program of the same installation."""
-        return self.program.resolve().with_name(self.program.name.replace("postgres", name))
+        return tool_of(self.program, name)
 
     def _set_leader(self, index: int, port: int) -> None:
         """Have a standby connect to this port from its next start or reload on."""
@@ -181,7 +181,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
 def run_psql(server: Path, url: str, password: str, script: Path) -> None:
     """Run a script with the psql that belongs to a server program."""
-    psql = server.resolve().with_name(server.name.replace("postgres", "psql"))
+    psql = tool_of(server, "psql")
     # Variables such as PGHOSTADDR and PGSERVICE could send the script to another server.
     environment = {name: text for name, text in os.environ.items() if not name.startswith("PG")}
     environment |= {"PGPASSWORD": password, "PGCLIENTENCODING": "UTF8", "LC_ALL": "C"}

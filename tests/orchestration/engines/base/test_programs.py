@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestration.cli.main import run
 from orchestration.engines.base import ownership, programs
 from orchestration.engines.base.ownership import NOBODY, Account
 from orchestration.engines.engine import Program
@@ -135,3 +136,29 @@ def test_an_ordinary_user_runs_servers_as_they_are(tmp_path):
     program = make_program(tmp_path / "bin" / "serve-it")
     assert home == tmp_path / "data" / "servers"
     assert ownership.reachable(program, None, home) == program
+
+
+def test_an_installation_without_a_tool_is_passed_over(tmp_path):
+    """Debian has a server in sbin, and its tools in bin."""
+    complete, _ = (make_program(tmp_path / name / "sbin" / "serve-it") for name in ("9", "15"))
+    tool = make_program(tmp_path / "9" / "bin" / "dump-it")
+    wanted = Program("serve-it", places=(str(tmp_path / "*/sbin/serve-it"),), tools=("dump-it",))
+    assert programs.find_program(wanted) == complete
+    assert programs.tool_of(complete, "dump-it") == tool
+
+
+@pytest.mark.parametrize("command", ["sweep", "saturate", "chaos"])
+@pytest.mark.parametrize("missing", ["mysqld", "mysqldump", "mysql"])
+def test_a_missing_program_is_all_that_a_run_prints(
+    tmp_path, monkeypatch, capsys, command, missing
+):
+    for name in {"mysqld", "mysqldump", "mysql"} - {missing}:
+        make_program(tmp_path / "bin" / name, "9.1.0")
+    monkeypatch.setattr(programs, "_candidates", lambda wanted: tmp_path.glob(f"*/{wanted.name}"))
+    out = tmp_path / "runs"
+    assert run([command, "--engine", "mysql", "--out", str(out)]) == 2
+    printed = capsys.readouterr()
+    (line,) = (printed.out + printed.err).splitlines()
+    assert line.startswith(f"quorumeter: {missing} was not found")
+    assert "conda install -c conda-forge mysql-server mysql-client" in line
+    assert not out.exists()
