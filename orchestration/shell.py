@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 _PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\-]+")
+_LONG_NAMES = {"-u": "--users", "-k": "--k"}
 # The values of these options may look like options.
 _FREE_TEXT_OPTIONS = frozenset(
     {
@@ -54,14 +55,18 @@ def with_variables(command: str, variables: Mapping[str, str], folder: object) -
 
 
 def to_words(options: Mapping[str, object]) -> list[str]:
-    """Return options as arguments. A list or tuple repeats its option, and None or "" omits it."""
-    return [
-        word
-        for name, values in options.items()
-        for value in (values if isinstance(values, list | tuple) else [values])
-        if value not in {None, ""}
-        for word in (name, f"{value:.12g}" if isinstance(value, float) else str(value))
-    ]
+    """Return options as arguments.
+
+    A list or tuple repeats its option, None or "" omits it, and True makes it a flag.
+    """
+    words = []
+    for name, values in options.items():
+        for value in values if isinstance(values, list | tuple) else [values]:
+            if value is True:
+                words.append(name)
+            elif value not in {None, ""}:
+                words += [name, f"{value:.12g}" if isinstance(value, float) else str(value)]
+    return words
 
 
 def with_options(words: Sequence[str], changes: Mapping[str, object]) -> list[str]:
@@ -81,8 +86,9 @@ def _uses(words: Sequence[str], names: Collection[str]) -> Iterator[tuple[range,
     """Yield the positions and the value of each use of these options, with or without "="."""
     position = 0
     while position < len(words):
-        word = re.sub(r"^-u(?=\d)", "--users=", words[position])
-        name, has_value, value = ("--users" if word == "-u" else word).partition("=")
+        word = re.sub(r"^(-[uk])(?=\d)", r"\1=", words[position])
+        name, has_value, value = word.partition("=")
+        name = _LONG_NAMES.get(name, name)
         takes_next = not has_value and (name in names or name in _FREE_TEXT_OPTIONS)
         end = position + 1 + takes_next
         if name in names and end <= len(words):

@@ -13,12 +13,13 @@ from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.config.goal import requests_needed
 from orchestration.config.request import DEFAULT_DURATION_S
 from orchestration.config.scenario import BURN_IN, burn_ins, plan
-from orchestration.engines.registry import known
+from orchestration.findings.causes import separating_delay, usable_cores
 from orchestration.findings.foreseen import link_waits
 from orchestration.findings.validity import is_upper_bound
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
+from orchestration.system.machine import machine
 from orchestration.text import exact, series
 from orchestration.trials.audit import FOREIGN_SHARE, generator_share
 
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 
     from orchestration.config.request import SweepRequest
     from orchestration.config.scenario import PlannedTrial, Scenario
-    from orchestration.engines.spec import ClusterSpec
     from orchestration.runner.measurement import Measurement
 
 LOWER_RATES_PER_S: Final = (130.0, 60.0, 25.0, 10.0)
@@ -38,9 +38,6 @@ PILOT_REQUESTS: Final = 100
 LONGEST_PILOT_TRIAL_S: Final = 5.0
 # Below this use of the cores, scheduling lag is not due to the load, and a lower rate keeps it.
 IDLE_SHARE: Final = 0.3
-# A cluster that two cores can measure, for every engine.
-FEW_FOLLOWERS: Final = 2
-SHORT_DELAY: Final = "1:3"
 _OVERLOADS: Final = frozenset(
     {Code.NO_SUCCESS, Code.MANY_ERRORS, Code.REPLICAS_UNCHECKED, Code.GENERATOR_CPU}
 )
@@ -85,9 +82,15 @@ def at_rate(scenario: Scenario, pilot: Pilot) -> Scenario:
     scenario = replace(scenario, rate_per_s=pilot.rate_per_s)
     if not pilot.may_lengthen:
         return scenario
-    needed_s = (_requests_for(scenario, name) / pilot.rate_per_s for name in ("p99", "p95"))
+    requests = [_requests_for(scenario, name) for name in ("p99", "p95")]
+    return replace(scenario, duration_s=duration_at(pilot.rate_per_s, requests))
+
+
+def duration_at(rate_per_s: float, requests: Sequence[float]) -> float:
+    """Return the seconds for the first of these numbers of requests that fits in a trial."""
+    needed_s = (number / rate_per_s for number in requests)
     duration_s = next((s for s in needed_s if s <= LONGEST_TRIAL_S), LONGEST_TRIAL_S)
-    return replace(scenario, duration_s=max(float(math.ceil(duration_s)), DEFAULT_DURATION_S))
+    return max(float(math.ceil(duration_s)), DEFAULT_DURATION_S)
 
 
 def _requests_for(scenario: Scenario, percentile: str) -> float:
@@ -147,6 +150,7 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     cold = {scenario.cluster_of(trial): trial for trial in burn_ins(scenario)}
     waits_ms = {wait.write_quorum: wait.mean_ms for wait in link_waits(scenario)}
     strains: list[float] = []
+    rows: list[TrialRow] = []
     while isinstance(step := decide(rates, len(probes), strains), Step):
         trial = probes[step.probe]
         is_burn_in = cold.pop(scenario.cluster_of(trial), None) is not None
@@ -163,35 +167,20 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
         measurement.set_aside(trial, row)
         measurement.check_leader()
         added_ms = [wait_ms - waits_ms[trial.k] for k, wait_ms in waits_ms.items() if k != trial.k]
-        strains.append(strain_of(msgspec.convert(row, TrialRow), added_ms))
+        rows.append(msgspec.convert(row, TrialRow))
+        strains.append(strain_of(rows[-1], added_ms))
     pilot = msgspec.structs.replace(
         pilot, rate_per_s=step.rate_per_s, is_sustained=step.is_sustained
     )
     measurement.adopt(at_rate(scenario, pilot), pilot)
     measurement.progress.say(describe_choice(measurement.scenario, pilot), is_result=True)
-    if not pilot.is_sustained and (options := lighter_cluster(scenario.cluster)):
-        words = " ".join(word for option in options.items() for word in option)
+    delay = separating_delay(scenario.cluster, rows, usable_cores(machine()))
+    if delay and not pilot.is_sustained:
         measurement.progress.say(
-            "Some results will probably be too high. If the nodes lack CPU cores, press Ctrl-C and "
-            f"measure a cluster that needs fewer: {words}"
+            "Some results will probably be too high, because the nodes compete for cores at any "
+            f"rate. To measure with a simulated delay instead, press Ctrl-C and add --delay {delay}"
         )
     return [*cold.values()]
-
-
-def lighter_cluster(spec: ClusterSpec) -> dict[str, str]:
-    """Return the options that reduce CPU contention where a lower rate does not.
-
-    Without link delays, each write wakes all followers at once, and they compete with the leader
-    and with each other at any rate.
-    """
-    engine, options = known(spec.engine), {}
-    if engine is None or spec.place != "local" or spec.custom_links:
-        return {}
-    if engine.axis == "k" and spec.followers > FEW_FOLLOWERS and not engine.delays_own_links:
-        options["--followers"] = str(FEW_FOLLOWERS)
-    if engine.delay_ms is not None and not spec.has_delays:
-        options["--delay"] = SHORT_DELAY
-    return options
 
 
 def describe_choice(scenario: Scenario, pilot: Pilot) -> str:

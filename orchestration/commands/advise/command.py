@@ -158,7 +158,7 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
 
     used_losses: dict[tuple[str, int], ChaosSummary] = {}
     for path, summary in losses.items():
-        clusters, unusual = clusters_of_chaos(summary), unusual_options(summary)
+        clusters, unusual = clusters_of_chaos(summary), _needless_options(summary, losses.values())
         obstacles[path] = _why_unfit(clusters, references, MUST_MATCH) or (
             unusual and f"it used unusual faults ({unusual})"
         )
@@ -192,6 +192,16 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
         used_drills[::-1],
     )
     return runs, {_shell_path(path): why for path, why in obstacles.items() if why}
+
+
+def _needless_options(summary: ChaosSummary, newest_first: Collection[ChaosSummary]) -> str:
+    """Return the unusual options of a run, except an ``--after-ack`` that chaos has asked for."""
+    usual = [
+        run for run in newest_first if run.engine == summary.engine and not unusual_options(run)
+    ]
+    if usual and any(outcome.has_too_few_faults for outcome in usual[0].outcomes):
+        return unusual_options(replace(summary, is_aimed=False))
+    return unusual_options(summary)
 
 
 def _best_costs(

@@ -31,6 +31,7 @@ from orchestration.text import count, estimated, exact, fixed, latency_decimals,
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from orchestration.commands.advise.next_command import NextRuns
     from orchestration.engines.engine import Engine
     from orchestration.findings.waiting import Doubt
 
@@ -55,10 +56,7 @@ def parse(text: str, name: str) -> tuple[Requirement, ...]:
 # A k is recommended if at most this fraction of failovers lose data, with 95% confidence. Nine
 # failovers without data loss show that; a run has 10 by default.
 MAX_LOSS_PROBABILITY: Final = 0.3
-NOT_TESTED = "failovers were not tested; run `quorumeter chaos` with this k"
 RUN_DRILL = "run `quorumeter drill` with this k"
-NOT_MEASURED = "not measured; run `quorumeter sweep`"
-NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
 LOST_IN_DRILL = "a drill lost acknowledged writes"
 K0_RISK = "any failover can lose data, depending on replication lag"
 AT_K0 = f"at k=0 {K0_RISK}"
@@ -80,6 +78,7 @@ class Circumstances(NamedTuple):
     cluster: ExistingCluster | None
     is_searched: bool
     why_test: str
+    next_runs: NextRuns
 
 
 def check_requirements(option: Option, conditions: Conditions, known: Circumstances) -> Option:
@@ -95,7 +94,7 @@ def check_requirements(option: Option, conditions: Conditions, known: Circumstan
         answers = [_check_data_loss(option, known)]
     if (rate := conditions.writes_per_s) and known.is_searched:
         text = f"your {exact(rate)} {known.rate_unit}"
-        answers.append(_check_rate(Requirement(RATE, ">=", rate, text), option))
+        answers.append(_check_rate(Requirement(RATE, ">=", rate, text), option, known))
     engine = recorded_engine(option.engine)
     if engine.needs_majority and option.k < _majority(option.followers):
         answers.append((MISSED, BELOW_MAJORITY))
@@ -106,7 +105,7 @@ def check_requirements(option: Option, conditions: Conditions, known: Circumstan
     if all(answer == MET for answer, _ in answers):
         # A recommendation needs both: what k costs, and what it protects.
         evidence = (
-            (option.latency or option.estimated, NOT_MEASURED),
+            (option.latency or option.estimated, known.next_runs.for_latency(None)),
             (option.is_tested, known.why_test),
         )
         answers += [(UNKNOWN, why) for is_known, why in evidence if why and not is_known]
@@ -154,11 +153,13 @@ def _check_data_loss(option: Option, known: Circumstances) -> tuple[str, str]:
             UNKNOWN,
             f"no write was lost in testing, but {AT_K0}" if option.is_tested else K0_RISK,
         )
-    return _check_chaos(option, outcome) if outcome and outcome.faults else (MET, "")
+    return _check_chaos(option, outcome, known) if outcome and outcome.faults else (MET, "")
 
 
-def _check_chaos(option: Option, outcome: QuorumOutcome) -> tuple[str, str]:
+def _check_chaos(option: Option, outcome: QuorumOutcome, known: Circumstances) -> tuple[str, str]:
     """Check a chaos run without data loss. Unless a drill agrees, it needs enough failovers."""
+    if outcome.has_too_few_faults:
+        return UNKNOWN, known.next_runs.for_failovers(option.k)
     verdict, why = (
         ("valid", []) if has_only_stale_reads(outcome) else (outcome.verdict, outcome.why)
     )
@@ -170,7 +171,7 @@ def _check_chaos(option: Option, outcome: QuorumOutcome) -> tuple[str, str]:
     ):
         return UNKNOWN, (
             f"no write was lost, but the test had only {count(outcome.faults, 'failover')}; add "
-            f"more with {resume_command(option.folder, missing)}"
+            f"more with {resume_command(option.folder, _kills_for(missing, outcome))}"
         )
     return answer, "; ".join(why)
 
@@ -187,7 +188,7 @@ def _check_requirement(
 ) -> tuple[str, str]:
     """Whether a requirement is met, and why not; unknown if the limit is within the interval."""
     if requirement.quantity == RATE:
-        return _check_rate(requirement, option)
+        return _check_rate(requirement, option, known)
     if decided := _check_without_chaos(requirement, option, known):
         return decided[0], f"{requirement.text}: {decided[1]}"
     latency, outcome, events = option.latency, option.outcome, option.loss_events
@@ -196,20 +197,20 @@ def _check_requirement(
         estimate = (
             latency.response_ms.estimate(requirement.quantity) if latency is not None else None
         )
-        if estimate is None:
-            return UNKNOWN, f"{requirement.text}: {NOT_MEASURED}"
+        if latency is None or estimate is None:
+            why = known.next_runs.for_latency(latency, requirement.quantity)
+            return UNKNOWN, f"{requirement.text}: {why}"
+        hint = f"; {known.next_runs.for_narrower_interval(latency)}"
         if estimate.interval is None:
-            return (
-                UNKNOWN,
-                f"{requirement.text}: {ms(estimate.value)} in a single trial; run more trials",
-            )
+            return UNKNOWN, f"{requirement.text}: {ms(estimate.value)} in a single trial{hint}"
         low, high = estimate.interval
-        hint = "; run longer trials to narrow the interval"
     elif outcome is None or events is None:
-        return UNKNOWN, f"{requirement.text}: {NOT_TESTED}"
+        return UNKNOWN, f"{requirement.text}: {known.next_runs.for_failovers(option.k)}"
     else:
         low, high = _failover_bounds(requirement, outcome, events)
         hint = _hint(requirement, outcome, conditions.failures_per_year, option.folder)
+        if outcome.has_too_few_faults:
+            hint = f"; {known.next_runs.for_failovers(option.k)}"
     answer = _answer(requirement, low, high)
     decimals = latency_decimals([low, high] if math.isfinite(high) else [])
     ends = (fixed(end, decimals) if unit else estimated(end) for end in (low, high))
@@ -241,17 +242,17 @@ def _check_without_chaos(
     return UNKNOWN, f"not measured on your cluster; {RUN_DRILL}"
 
 
-def _check_rate(requirement: Requirement, option: Option) -> tuple[str, str]:
+def _check_rate(requirement: Requirement, option: Option, known: Circumstances) -> tuple[str, str]:
     sustained = option.sustained
     if sustained is None:
-        return UNKNOWN, f"{requirement.text}: {NOT_SEARCHED}"
-    span = _rate_bounds(sustained)
-    if span is None:
-        return UNKNOWN, f"{requirement.text}: not known, because {sustained.why}"
-    answer = _answer(requirement, *span)
-    hint = "; run saturate with a smaller --precision to decide"
-    is_between = answer == UNKNOWN and sustained.found == "sustained"
-    return answer, f"{requirement.text}: {_describe_rate(sustained)}{hint * is_between}"
+        answer, why = UNKNOWN, "not measured"
+    elif span := _rate_bounds(sustained):
+        answer, why = _answer(requirement, *span), _describe_rate(sustained)
+    else:
+        answer, why = UNKNOWN, f"not known, because {sustained.why}"
+    if answer == UNKNOWN and (hint := known.next_runs.for_rate(option.k, requirement.limit)):
+        why += f"; {hint}"
+    return answer, f"{requirement.text}: {why}"
 
 
 def _answer(requirement: Requirement, low: float, high: float) -> str:
@@ -306,13 +307,19 @@ def _hint(
         return ""
     return (
         f"; {count(more, 'more failover')} without data loss would meet it, so run "
-        f"{resume_command(folder, more)}"
+        f"{resume_command(folder, _kills_for(more, outcome))}"
     )
 
 
 def resume_command(folder: str, failovers: int) -> str:
     """Return the command that extends a chaos run; the folder is quoted already."""
     return code(f"quorumeter chaos --resume {folder} --kills {failovers}")
+
+
+def _kills_for(failovers: int, outcome: QuorumOutcome) -> int:
+    """Return how many faults give so many that count, with a margin of two standard deviations."""
+    share = outcome.counted_share
+    return math.ceil((failovers + 2 * math.sqrt(failovers * (1 - share))) / share)
 
 
 def _faults_needed(limit: float, failures_per_year: float) -> int:

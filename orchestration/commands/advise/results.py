@@ -23,8 +23,8 @@ from orchestration.commands.advise.joining import (
     join,
     workload_difference,
 )
+from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.requirements import (
-    NOT_TESTED,
     RUN_DRILL,
     Circumstances,
     check_requirements,
@@ -123,7 +123,8 @@ def advise(
         if drill.k is not None and drill.k <= clusters[name].followers
     }
     options = []
-    for at in sorted({*latencies, *tested, *sustained, *waits, *drilled}):
+    quorums = sorted({*latencies, *tested, *sustained, *waits, *drilled})
+    for at in quorums:
         name, k = at
         cluster, wait = existing.get(name), waits.get(at)
         latency, added_ms = latencies.get(at, (None, wait.wait_ms["p50"] if wait else None))
@@ -143,13 +144,21 @@ def advise(
             estimated=wait,
             drills=[drill for drill in (cluster.drills if cluster else ()) if drill.k == k],
         )
+        next_runs = NextRuns(
+            ack=acks[name],
+            quorums=[quorum for engine, quorum in quorums if engine == name],
+            sweep={name_of(run): run for run in sweeps}.get(name),
+            search={name_of(search.run): search for search in searches}.get(name),
+            losses=[summary for summary in losses if summary.engine == name],
+        )
         circumstances = Circumstances(
             zones=zones.get(name, {}),
             rate_unit=rate_unit_of(workloads.get(name)),
             doubt=doubts.get(name),
             cluster=cluster,
             is_searched=name in searched,
-            why_test=_why_test(name, cluster, losses),
+            why_test=_why_test(name, cluster, losses, next_runs.for_failovers(k)),
+            next_runs=next_runs,
         )
         options.append(check_requirements(option, conditions, circumstances))
     others: list[ChaosSummary | RunHeader] = [
@@ -218,11 +227,13 @@ def _estimated_waits(
     return waits
 
 
-def _why_test(name: str, cluster: ExistingCluster | None, losses: Sequence[ChaosSummary]) -> str:
+def _why_test(
+    name: str, cluster: ExistingCluster | None, losses: Sequence[ChaosSummary], untested: str
+) -> str:
     """Return why a k needs a failover test of its own; empty if its guarantees are enough."""
     if cluster and any(drill.lost and drill.k for drill in cluster.drills):
         return f"a drill lost writes despite synchronous replication; {RUN_DRILL}"
-    return NOT_TESTED * any(summary.engine == name or not cluster for summary in losses)
+    return untested if any(summary.engine == name or not cluster for summary in losses) else ""
 
 
 def _command_of(run: Run) -> list[str]:

@@ -30,6 +30,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.markup import literal
+from orchestration.report.suggestion import Suggestion
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import MOST_VIOLATED, to_json
 from orchestration.text import ABSENT, count, exact, fixed, plural, series, share
@@ -75,7 +76,8 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
             is_empty=not charts.drawn_faults(run),
         ),
         table=_main_table(plan, summary),
-        warnings=[*_warnings(run, summary)],
+        warnings=Suggestion(summary.advice).after([*_warnings(run, summary)]),
+        next_command=summary.next_command,
         blocks=[_downtime_table(plan, summary), _zone_table(summary)],
         details=[
             _checks_table(summary),
@@ -127,7 +129,6 @@ def _results(plan: ChaosPlan, summary: ChaosSummary) -> Iterator[Result]:
 
 def _warnings(run: ChaosRun, summary: ChaosSummary) -> Iterator[Caution]:
     plan, pilot, outcomes = run.manifest.plan, run.manifest.pilot, summary.outcomes
-    yield from map(Caution, _reasons(summary))
     # Without a failover that lost data, `_reasons` has this.
     differing = {part.k for part in run.parts if part.replicas == "mismatch"}
     if ks := format_quorums(differing & {outcome.k for outcome in outcomes if outcome.losing}):
@@ -146,6 +147,7 @@ def _warnings(run: ChaosRun, summary: ChaosSummary) -> Iterator[Caution]:
         yield Caution("This machine was overloaded, so downtimes are too long.", "Use more cores.")
     if saved := [part.data for part in run.parts if part.data][-MOST_VIOLATED:]:
         yield Caution(f"The nodes' data was saved in {series(saved)} for inspection.")
+    yield from map(Caution, _reasons(summary))  # last, because the next command follows them
 
 
 def _reasons(summary: ChaosSummary) -> list[str]:

@@ -16,6 +16,7 @@ from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import greatest_share
 from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.chaos.next_command import suggest
 from orchestration.commands.chaos.plan import ChaosPlan
 from orchestration.config.limits import format_quorums
 from orchestration.engines import manifests
@@ -27,6 +28,7 @@ from orchestration.histories.operation import Operation, unwritten
 from orchestration.histories.register import check_register
 from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
+from orchestration.report.suggestion import Suggestion
 from orchestration.runs.folder import CHAOS
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.record_lines import read_records
@@ -284,6 +286,18 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
         return self.lost - sum(self.lost_in_a_fault)
 
     @property
+    def counted_share(self) -> float:
+        """The fraction of the completed faults that counted; see `Round.counts`."""
+        counted = max(self.faults, sum(outage.faults for outage in self.outages.values()))
+        return counted / (counted + self.idle) if self.idle else 1.0
+
+    @property
+    def has_too_few_faults(self) -> bool:
+        """Whether the risk of loss is unknown, because too few faults counted."""
+        is_open = self.verdict == "unknown" or not (self.faults or self.lost)
+        return is_open and self.counted_share < MIN_COUNTED_FRACTION
+
+    @property
     def is_blocked(self) -> bool:
         return any(outage.blocked for outage in self.outages.values())
 
@@ -326,6 +340,8 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     cluster: ClusterSpec
     outcomes: list[QuorumOutcome] = msgspec.field(name="goods")
     command: list[str] = []
+    advice: str = ""
+    next_command: str | None = None
 
 
 # --------------------------------------------------------------------------------------------------
@@ -348,6 +364,9 @@ def summarise(run: ChaosRun) -> ChaosSummary:
     verdict = _worst(outcome.verdict for outcome in outcomes)
     if len(outcomes) < len(plan.quorums) and verdict == "valid":
         verdict = "unknown"
+    suggestion = Suggestion()
+    if any(outcome.has_too_few_faults for outcome in outcomes):
+        suggestion = suggest(plan, manifest.command)
     return ChaosSummary(
         run=manifest.run,
         sentence=f"{headline(outcomes, plan)} {exposure(outcomes, plan)}".strip(),
@@ -369,6 +388,8 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         cluster=plan.cluster,
         outcomes=outcomes,
         command=manifest.command,
+        advice=suggestion.advice,
+        next_command=suggestion.command,
     )
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.commands.saturate import results as saturate_results
+from orchestration.commands.saturate.next_command import suggest
 from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
 from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
@@ -47,12 +48,13 @@ if TYPE_CHECKING:
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
 LIMITS = {
-    "machine": ("this machine's CPUs were overloaded", "Stop other programs, or use more cores."),
-    "generator": ("the load generator fell behind", "Try --processes 2 or --pin."),
+    "machine": "this machine's CPUs were overloaded",
+    "generator": "the load generator fell behind",
 }
 
 
 def document(search: SearchRun, summary: SaturationSummary) -> Document:
+    suggestion = suggest(search.run, summary.results)
     return Document(
         name=summary.run,
         sentence=summary.headline,
@@ -63,7 +65,8 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
             draw=lambda: draw_rates(search, summary),
         ),
         table=_main_table(summary),
-        warnings=[*_warnings(summary)],
+        warnings=suggestion.after([*_warnings(summary)]),
+        next_command=suggestion.command,
         details=[
             _rates_table(search.counted, summary),
             sections.over_time(search.run),
@@ -89,17 +92,18 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
     if summary.verdict == "violated":
         yield Caution(REPLICAS_DIFFER)
     results = summary.results
-    for limit, (cause, remedy) in LIMITS.items():
-        if ks := format_quorums(result.k for result in results if result.limited_by == limit):
-            yield Caution(f"k={ks}: the rate is a lower bound, because {cause}.", remedy, TOO_LOW)
-    if any(UNRELIABLE in saturate_results.share_in_words(result, results[0]) for result in results):
-        yield Caution("The ratio of two lower bounds is unreliable.", mark=UNRELIABLE)
     if summary.missing:
         yield Caution(summary.missing)
-        return
-    for reason in dict.fromkeys(result.reason for result in summary.results if result.reason):
-        quorums = format_quorums(result.k for result in summary.results if result.reason == reason)
-        yield Caution(f"There is no result for k={quorums}, because {literal(reason)}.")
+    else:
+        for reason in dict.fromkeys(result.reason for result in results if result.reason):
+            quorums = format_quorums(result.k for result in results if result.reason == reason)
+            yield Caution(f"There is no result for k={quorums}, because {literal(reason)}.")
+    # These come last, because their remedy follows them.
+    for limit, cause in LIMITS.items():
+        if ks := format_quorums(result.k for result in results if result.limited_by == limit):
+            yield Caution(f"k={ks}: the rate is a lower bound, because {cause}.", mark=TOO_LOW)
+    if any(UNRELIABLE in saturate_results.share_in_words(result, results[0]) for result in results):
+        yield Caution("The ratio of two lower bounds is unreliable.", mark=UNRELIABLE)
 
 
 def _method(run: Run) -> Prose:

@@ -397,7 +397,7 @@ def _headline(summary: SaturationSummary) -> str:
     if result is None or result.share_is != "exact" or result.limited_by or base.limited_by:
         return f"{title(summary)}."
     if effect_on_rate(result, base) == "noisy":
-        return f"{title(summary)}. To tell what k costs, pass a smaller --precision."
+        return f"{title(summary)}. To tell what k costs, pass --precision 5%."
     return f"{title(summary)}. That is {result.share:.0%} of the throughput at k={base.k}."
 
 

@@ -5,8 +5,9 @@ from typing import Final
 
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep.headline import same_except_k
+from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.results import Summary
-from orchestration.findings import wording
+from orchestration.findings import causes, wording
 from orchestration.findings.configurations import Configuration
 from orchestration.findings.shown import TOO_HIGH, UNRELIABLE
 from orchestration.findings.wording import labeled
@@ -14,6 +15,7 @@ from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import marks, sections
 from orchestration.report.document import Caution, Judgement
 from orchestration.report.markup import literal
+from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
 from orchestration.runs.records import Run
 from orchestration.text import plural
@@ -23,6 +25,8 @@ from orchestration.trials.local_target import is_on_this_machine
 STALL_RATIO: Final = 2.0
 # These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
+# The usual remedies of these reasons are guesses, which give way to that of the measured cause.
+GUESSED: Final = (Code.CPU_CONTENTION, Code.BACKLOG, Code.LAG_SHARE, Code.GENERATOR_CPU)
 DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
 QUICK: Final = (
     "With --quick, only k=0 was run. Each other k adds the time to the k-th acknowledgment."
@@ -79,15 +83,12 @@ def cautions(run: Run, summary: Summary, configurations: Sequence[Configuration]
     warnings = [
         *_risks(run, summary),
         *_notes(run, configurations, summary),
-        *_conditions(run, configurations),
+        *_conditions(run, configurations, summary),
         *_marks(run, configurations, summary),
     ]
     if summary.missing:
         warnings.insert(0, Caution(summary.missing))
-    if warnings and summary.advice:
-        last = warnings.pop()
-        warnings.append(last._replace(remedy=f"{last.remedy} {summary.advice}".strip()))
-    return warnings
+    return Suggestion(summary.advice).after(warnings)
 
 
 def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
@@ -122,9 +123,21 @@ def _marks(
             if mean := request.shown_ms.get("mean"):
                 values.append((label, mean))
                 matters |= bool((request.shown_cost_ms or mean).mark)
-    remedied = [Code.CPU_CONTENTION, Code.BACKLOG] if summary.advice else []
-    warnings = marks.cautions(values, run.manifest.engine, remedied=remedied)
-    yield from [HARMLESS] if warnings and not matters else warnings
+    warnings = marks.cautions(values, run.manifest.engine, remedied=GUESSED)
+    if warnings and not matters:
+        yield HARMLESS
+    elif warnings:
+        if causes.were_others_running(run.rows, run.manifest.machine):
+            yield Caution("Other programs used much of the CPU time.", "Stop them first.")
+        is_distorted = any(
+            configuration.status != "invalid"
+            and _is_doubtful(configurations, configuration, "mean")
+            for configuration in configurations
+        )
+        yield from warnings
+        # The main result needs no remedy then, so the report does not end with a command.
+        if is_distorted and not summary.advice:
+            yield Caution(suggest(run, configurations).as_sentences(), mark="Note:")
     if _has_hidden_costs(configurations):
         yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)
 
@@ -160,7 +173,9 @@ def _has_stalled(configuration: Configuration) -> bool:
     return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
 
 
-def _conditions(run: Run, configurations: Sequence[Configuration]) -> Iterator[Caution]:
+def _conditions(
+    run: Run, configurations: Sequence[Configuration], summary: Summary
+) -> Iterator[Caution]:
     manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
     if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
@@ -184,4 +199,4 @@ def _conditions(run: Run, configurations: Sequence[Configuration]) -> Iterator[C
         followers = plural(wording.engine_of(manifest).follower_noun)
         yield Caution("No replica check was run.", f"Name the {followers} with --follower.")
     if not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):
-        yield Caution("No network delay was simulated.", "Try --delay.")
+        yield Caution("No network delay was simulated.", "" if summary.advice else "Try --delay.")

@@ -1,94 +1,106 @@
-"""The command that repeats a sweep with a load that this machine can measure."""
+"""What to run after a distorted sweep: a lower load, a link delay, or nothing.
+
+Each remedy belongs to a measured cause (`findings/causes.py`). At most two commands follow each
+other, whatever they measure:
+
+- Every command has a load within the first of two ceilings, and has a link delay if one helps.
+- After that only the load can change. It falls to the second ceiling, and never again.
+
+For example, 1,000/s without a delay leads to 180/s with a delay, and that at worst to 30/s.
+"""
 
 from __future__ import annotations
 
 import math
-import os
 from statistics import fmean
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from orchestration import shell
 from orchestration.analysis.links import same_links
-from orchestration.config import limits
+from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.analysis.wait import MS_PER_S
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
-from orchestration.findings import wording
+from orchestration.findings import causes, wording
 from orchestration.load.contract.passwords import has_password
-from orchestration.runner.pilot import lighter_cluster
-from orchestration.runs.reasons import Code
+from orchestration.report.suggestion import Suggestion, repeat, repeatable
+from orchestration.runner.pilot import duration_at
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Run
+
+__all__ = ["Suggestion", "suggest"]
 
 # The fraction of the machine's highest rate that leaves cores idle. It is low, because a single
 # request needs more CPU time than one of many.
 QUIET_SHARE: Final = 0.1
 LEAST_RATE: Final = 30.0  # three MongoDB members keep two cores busy at 100/s
-# A trial's p99 needs this many writes.
-WRITES: Final = 1_000
-LEAST_S: Final = 3
-# Below this use of a core, the load generator was delayed by something other than its own work.
-IDLE_GENERATOR_SHARE: Final = 0.5
-WORKER_OPTIONS: Final = ("--workers", "--expect-workers")
+RATE_CEILINGS: Final = (260.0, LEAST_RATE)
+USER_CEILINGS: Final = (4, 1)
+# The first or the last request of a schedule may fall outside the measured period.
+REQUESTS: Final = (SAMPLES_NEEDED["p99"] + 1, SAMPLES_NEEDED["p95"] + 1)
+CANNOT_MEASURE: Final = (
+    "Unless other programs were running, this machine cannot measure this without distortion."
+)
 
 
-class Suggestion(NamedTuple):
-    """A sentence on what to change, and the command; None if it cannot be reproduced exactly."""
-
-    advice: str
-    command: str | None
-
-
-def suggest(run: Run, configurations: Sequence[Configuration]) -> Suggestion:
+def suggest(
+    run: Run, configurations: Sequence[Configuration], *, needs_p99: bool = False
+) -> Suggestion:
     """Return how to measure what the load generator or a busy machine has hidden."""
-    change, options = _change(run, configurations)
-    words = _original_command(run, configurations)
-    if words is None:
-        changed = shell.join(shell.to_words(options))
-        return Suggestion(f"Repeat the sweep {change}{f' ({changed})' if changed else ''}.", None)
-    return Suggestion(f"Repeat the sweep {change}:", shell.join(shell.with_options(words, options)))
+    cores = causes.usable_cores(run.manifest.machine)
+    delay = causes.separating_delay(run.manifest.cluster, run.rows, cores)
+    most_per_s = _highest_rate_with(delay, run) if delay else math.inf
+    change, options = "", dict[str, object]()
+    if (run.rows[0].rate or 0.0) > most_per_s or causes.is_load_too_high(run.rows, cores):
+        quiet_per_s = min(most_per_s, _quiet_rate(run, configurations))
+        change, options = _lower_load(run, quiet_per_s, needs_p99=needs_p99)
+    if delay:
+        both = f"{change} and " if options else ""
+        advice = (
+            f"The nodes compete for cores at any rate. Repeat the sweep {both}with a simulated "
+            "delay, which adds to the result"
+        )
+        options["--delay"] = str(delay)
+        return repeat(advice, _original_command(run, configurations), options)
+    if options:
+        return repeat(f"Repeat the sweep {change}", _original_command(run, configurations), options)
+    return Suggestion(_why_no_command(run))
 
 
-def _change(run: Run, configurations: Sequence[Configuration]) -> tuple[str, Mapping[str, object]]:
-    """Return the change in words and as options."""
-    first, rejected = run.rows[0], [row for row in run.rows if row.status != "ok"]
-    is_seed = run.manifest.settings.workload == "seed"
-    if first.users and rejected and all(row.status == "generator-bound" for row in rejected):
-        processes = min(2 * first.processes, first.users, _cores(run) or 1, limits.PROCESSES.high)
-        has_workers = any(shell.value_of(run.manifest.command, name) for name in WORKER_OPTIONS)
-        if processes > first.processes and not (has_workers or is_seed or os.name == "nt"):
-            return "with more load processes", {"--processes": str(int(processes))}
-    if (custom := run.manifest.custom) and custom.kind == "locust":
-        # These users cannot follow a fixed rate.
-        if (users := (first.users or 1) // 2) >= first.processes:
-            return "with fewer users", {"--users": str(users)}
-        return "while the machine is otherwise idle", {}
-    pilot = run.manifest.pilot
-    has_tried_rates = pilot is not None and (pilot.is_lowered or not pilot.is_sustained)
-    # A scenario file may list values of k that fewer followers do not have.
-    if (
-        has_tried_rates
-        and any(row.status == "machine-bound" for row in rejected)
-        and not shell.value_of(run.manifest.command, "--scenario")
-        and (options := lighter_cluster(run.manifest.cluster))
-    ):
-        dropped = {"--k": None} if "--followers" in options else {}
-        return "with less CPU contention", options | dropped
-    is_only_lag = all(
-        row.cause.code == Code.LAG_SHARE and (row.generator_cpu_share or 0) < IDLE_GENERATOR_SHARE
-        for row in rejected
-    )
-    # A lower rate does not reduce the lag of a load generator that is mostly idle.
-    # Nor does it help if a pilot has tried lower rates in vain.
-    is_futile = (rejected and is_only_lag) or (pilot is not None and not pilot.is_sustained)
-    rate = _quiet_rate(run, configurations)
-    if first.rate and (is_futile or rate == first.rate):
-        return "while the machine is otherwise idle", wording.piloted_options(run.manifest)
-    duration_s = max(LEAST_S, math.ceil(WRITES / rate))
-    return "at a lower rate", {"--rate": rate, "--duration": duration_s, "--users": None}
+def _highest_rate_with(delay: causes.Delay, run: Run) -> float:
+    """A simulated delay takes CPU time, and a user's transactions may hold a lock during it."""
+    return MS_PER_S // (2 * delay.longest_ms) if run.manifest.custom else RATE_CEILINGS[0]
+
+
+def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, dict[str, object]]:
+    """Return a load within the next ceiling, in words and as options; nothing after the last."""
+    first, custom = run.rows[0], run.manifest.custom
+    if custom and custom.kind == "locust":
+        # These users cannot follow a fixed rate, and each load process needs one.
+        ceilings = [max(users, first.processes) for users in USER_CEILINGS]
+        if fewer := [users for users in ceilings if users < (first.users or 1)]:
+            return "with fewer users", {"--users": fewer[0]}
+    elif lower := [rate for rate in RATE_CEILINGS if rate < (first.rate or math.inf)]:
+        rate = min(lower[0], quiet_per_s)
+        needed_s = duration_at(rate, REQUESTS)
+        if needs_p99 or run.manifest.settings.thresholds:
+            needed_s = max(REQUESTS) / rate
+        duration_s = math.ceil(max(needed_s, first.duration_s))
+        change = "at a lower rate" if first.rate else "at a low rate instead of in a closed loop"
+        return change, {"--rate": rate, "--duration": duration_s, "--users": None}
+    return "", {}
+
+
+def _why_no_command(run: Run) -> str:
+    if any(row.status == "saturated" for row in run.rows):
+        return "The cluster cannot sustain even this low rate, so it has no steady latency."
+    if run.manifest.cluster.attached:
+        return CANNOT_MEASURE
+    return f"{CANNOT_MEASURE} That would take more cores, or a cluster with longer link delays."
 
 
 def _original_command(run: Run, configurations: Sequence[Configuration]) -> list[str] | None:
@@ -97,8 +109,8 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     if any(has_password(word) for word in (*command, run.manifest.leader_url)):
         return None
     # The seed workload takes its settings from the environment, and has no fixed rate.
-    if command[1:2] == ["sweep"] and run.manifest.settings.workload != "seed":
-        return ["quorumeter", *command[1:]]
+    if (words := repeatable(command, "sweep")) and run.manifest.settings.workload != "seed":
+        return words
     manifest, first, engine = run.manifest, run.rows[0], wording.engine_of(run.manifest)
     delay = shell.value_of(command, "--delay")
     if {*first.links} <= {*(same_links(1, first.delay_ms) if first.delay_ms else ())}:
@@ -126,48 +138,22 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
         "--rate": first.rate,
         "--users": None if first.rate else first.users,
         "--duration": first.duration_s or None,
+        "--pin": manifest.settings.is_pinned or None,
     }
-    pin = ["--pin"] if manifest.settings.is_pinned else []
-    return ["quorumeter", "sweep", *shell.to_words(options), *pin]
-
-
-def _cores(run: Run) -> float | None:
-    available = [run.manifest.machine.get(name) for name in ("cores", "cpu_quota")]
-    return min(filter(None, available), default=None)
+    return ["quorumeter", "sweep", *shell.to_words(options)]
 
 
 def _quiet_rate(run: Run, configurations: Sequence[Configuration]) -> float:
-    """Return a tenth of the rate that would use all cores, but at most the run's own rate.
+    """Return a tenth of the rate that would use all cores, and at most half of any other limit.
 
     Without a record of CPU time, it is a tenth of the highest achieved rate.
     """
-    highest = max(
-        (configuration.achieved_rate or 0.0 for configuration in configurations), default=0.0
-    )
-    used_us = [
-        row.machine.store_cpu_us + row.machine.generator_cpu_us
-        for row in run.rows
-        if row.machine.store_cpu_us and row.machine.generator_cpu_us
-    ]
-    if (cores := _cores(run)) and used_us:
-        highest = cores * 1e6 / fmean(used_us)
-    # A store that fell behind may be limited by its disk or its links rather than by the CPU.
-    behind = [
-        configuration.achieved_rate
-        for configuration in configurations
-        if configuration.status == "saturated"
-    ]
-    quiet = min([QUIET_SHARE * highest, *(rate / 2 for rate in behind if rate)])
-    # A user's transactions may be limited by their locks, so that idle cores allow no higher rate.
-    locked = [
-        max(1.0, configuration.throughput.rate // 2)
-        for configuration in configurations
-        if configuration.throughput
-    ]
-    return min(
-        [
-            max(LEAST_RATE, quiet // 10 * 10),
-            *locked,
-            *(configuration.rate for configuration in configurations if configuration.rate),
-        ]
-    )
+    cores = causes.usable_cores(run.manifest.machine)
+    highest = max(row.achieved_rate or 0.0 for row in run.rows)
+    if used := fmean(map(causes.cores_used, run.rows)):
+        highest = fmean(row.achieved_rate or 0.0 for row in run.rows) * cores / used
+    # Idle cores allow no higher rate if a disk, a link or the locks of a user's workload limit it.
+    reached = [row.achieved_rate for row in run.rows if causes.has_fallen_behind(row)]
+    reached += [result.throughput.rate for result in configurations if result.throughput]
+    halves = [max(1.0, rate // 2) for rate in reached if rate]
+    return min([max(LEAST_RATE, round(QUIET_SHARE * highest, -1)), *halves])

@@ -86,13 +86,15 @@ def test_a_slow_machine_is_measured_at_a_lower_rate(tmp_path, given_s, duration_
 
 
 @pytest.mark.parametrize(("capacity_per_s", "is_advised"), [(1, True), (200, False)])
-def test_a_pilot_that_finds_no_rate_suggests_a_lighter_cluster_at_once(
+def test_a_pilot_that_finds_no_rate_suggests_a_delay_at_once(
     tmp_path, monkeypatch, capacity_per_s, is_advised
 ):
-    said = []
+    said, info = [], FakeCluster().info()._replace(delay_ms=(0.0, 0.0))
+    monkeypatch.setattr(FakeCluster, "info", lambda _: info)
+    monkeypatch.setattr("orchestration.runner.pilot.machine", lambda: {"cores": 2})
     monkeypatch.setattr(Progress, "say", lambda _, text, **__: said.append(text))
     measure(started(tmp_path, links=same_links(1, (0.0, 0.0))), capacity_per_s)
-    assert any(text.endswith("--delay 1:3") for text in said) == is_advised
+    assert any("add --delay" in text for text in said) == is_advised
 
 
 @pytest.mark.parametrize(("stop_at", "rate_per_s"), [(1, 260), (5, 130)])

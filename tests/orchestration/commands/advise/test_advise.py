@@ -331,7 +331,7 @@ def test_rate_requirement_is_checked_against_the_measured_bounds(require, answer
     )
     assert advised.options[3].why == [f"{require}: not known, because the load ended"]
     (why,) = advice(require).options[0].why
-    assert why == f"{require}: not measured; run `quorumeter saturate` with this k"
+    assert why.startswith(f"{require}: not measured; run `quorumeter saturate --engine kv ")
 
 
 def test_k_that_does_not_sustain_the_users_rate_is_out():
@@ -349,7 +349,7 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
     assert with_rates(writes_per_s=300.0).chosen == {"kv": 1}
     between = with_rates(writes_per_s=900.0).options[1]
     assert between.answer == "unknown"
-    assert between.why[0].endswith("a smaller --precision to decide")
+    assert between.why[0].endswith("--start 900)")
     next_rate = advised.options[1].sustained.next_rate if advised.options[1].sustained else None
     assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
     none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
@@ -364,7 +364,7 @@ def test_k_whose_rate_was_not_searched_is_not_sure_to_sustain_the_users(tmp_path
     conditions = Conditions(**KNOWN | {"writes_per_s": 100.0})
     advised = advise([measured()], [losses(60)], conditions, [search])
     assert advised.options[1].answer == "unknown"
-    assert "run `quorumeter saturate` with this k" in advised.options[1].why[0]
+    assert "--k 0-3 --start 100" in advised.options[1].why[0]
 
 
 def with_rows(**changes):

@@ -291,7 +291,13 @@ def test_the_next_command_repeats_the_workload(tmp_path):
 def test_a_suggested_rate_is_below_what_locks_allowed(tmp_path):
     machine = {"store_cpu_us": 100.0, "generator_cpu_us": 50.0}
     _, summary, _ = reported(tmp_path, sweep(machine=machine, **BUSY), PGBENCH)
-    assert summary.next_command == "quorumeter sweep --pgbench tpcb-like --rate 66 --duration 16"
+    assert summary.next_command == "quorumeter sweep --pgbench tpcb-like --rate 66 --duration 10"
+
+
+def test_a_suggested_rate_allows_for_locks_that_are_held_during_a_new_delay(tmp_path):
+    rows = [row | {"delay_ms": [0.0, 0.0]} for row in sweep(**BUSY)]
+    _, summary, _ = reported(tmp_path, rows, PGBENCH)
+    assert summary.next_command.endswith("--rate 6 --duration 10 --delay 40:80")
 
 
 def test_no_rate_is_suggested_for_ordinary_locust_users(tmp_path):
@@ -346,11 +352,11 @@ def test_compare_explains_rates_that_pilots_chose(tmp_path):
     assert compare_command.exit_code(comparison) is ExitCode.UNKNOWN
 
 
-def test_the_report_and_the_next_command_keep_the_rate_of_the_pilot(tmp_path):
+def test_no_lower_rate_follows_a_pilots_low_rate(tmp_path):
     run = piloted(tmp_path, 25.0, 10.0, **BUSY)
     summary = summarise(run)
     assert "A pilot lowered the rate" in media.page(report.document(run, summary))
-    assert summary.next_command.endswith("--rate 25 --duration 10")
+    assert summary.next_command is None
 
 
 def test_advice_names_the_workload_of_its_cost(tmp_path):

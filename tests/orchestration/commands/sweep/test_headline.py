@@ -79,7 +79,7 @@ def test_a_distorted_result_is_stated_with_its_mark(make_run, k, stamp, mark):
     assert f"{summary.configurations[k].shown_ms['mean'].value:.1f}{mark}" in summary.title
     assert "raises" not in summary.title
     assert (summary.main_k, summary.configurations[3].cost_ms) == (3, None)
-    assert (summary.next_command is None) is (stamp == "invalid")
+    assert bool(summary.advice) is (stamp != "invalid")
 
 
 def test_sentence_waits_for_a_k_that_was_not_reached(make_run):

@@ -114,13 +114,13 @@ def test_cost_that_is_lost_in_the_machines_part_is_not_reported(
 
 
 def test_next_command_measures_the_same_on_idle_cores(make_run, capsys):
-    """It can be pasted: the same cluster and ks, a tenth of the rate, and a p99 in each trial."""
+    """It can be pasted: the same cluster and ks, a low rate, and a p99 in each trial."""
     command = summarise(make_run(lab(), command=OTHER)).next_command
     assert command is not None
     scenario = planned(command, capsys)
     assert (scenario["followers"], scenario["quorums"]) == (5, [1, 2, 3, 4, 5])
     assert scenario["delay_ms"] == [0.1, 1.0]
-    assert (scenario["rate_per_s"], scenario["users"]) == (290.0, None)
+    assert (scenario["rate_per_s"], scenario["users"]) == (260.0, None)
     assert scenario["rate_per_s"] * scenario["duration_s"] >= 1_000
 
 
@@ -154,20 +154,24 @@ def test_next_command_finds_the_cluster(make_run, engine, expected):
     assert command.startswith(f"quorumeter sweep {expected}")
 
 
-@pytest.mark.parametrize(("quota", "rate"), [(None, 400), (1.0, 200), (8.0, 400)])
+@pytest.mark.parametrize(("quota", "rate"), [(None, 200), (1.0, 100), (8.0, 200)])
 def test_next_rate_follows_from_processor_time(make_run, quota, rate):
-    """Two cores at 500 µs a request could do 4,000/s, of which a tenth is taken."""
-    used = {"store_cpu_us": 400.0, "generator_cpu_us": 100.0}
+    """Two cores at 1 ms per request could do 2,000/s, of which a tenth is taken."""
+    used = {"store_cpu_us": 900.0, "generator_cpu_us": 100.0}
     machine = {"cores": 2, "cpu_quota": quota}
-    command = summarise(make_run(lab(machine=used), machine=machine)).next_command
+    command = summarise(
+        make_run(lab(machine=used, measured_s=1 / 2.9), machine=machine)
+    ).next_command
     assert f" --rate {rate} " in command
 
 
 def test_next_rate_leaves_cores_idle_beside_a_costly_engine(make_run):
     """At 7 ms of CPU time per write, 100/s would keep the machine busy again."""
     used = {"store_cpu_us": 6_000.0, "generator_cpu_us": 1_000.0}
-    command = summarise(make_run(lab(machine=used), machine={"cores": 2})).next_command
-    assert command.endswith(" --rate 30 --duration 34")
+    command = summarise(
+        make_run(lab(machine=used, measured_s=1 / 2.9), machine={"cores": 2})
+    ).next_command
+    assert command.endswith(" --rate 30 --duration 10")
 
 
 def test_one_trial_beside_a_busy_machine_is_reported_as_the_table_has_it(make_run):

@@ -43,26 +43,22 @@ def test_only_the_load_changes(make_run, options, tmp_path, monkeypatch, capsys)
     command = summarise(make_run(lab(), command=words)).next_command
     assert command is not None
     before, after = planned(shlex.join(words), capsys), planned(command, capsys)
-    assert (after["rate_per_s"], after["users"]) == (290.0, None)
+    assert (after["rate_per_s"], after["users"]) == (260.0, None)
     assert {name for name in before if before[name] != after[name]} <= LOAD
     if "--label" in words:
         assert shlex.split(command)[2:4] == words[2:4]
 
 
-def test_clients_are_kept_if_only_the_load_generator_was_too_slow(make_run, capsys):
+def test_the_advice_says_that_a_rate_replaces_the_clients(make_run):
     """Clients that contend for one row measure something that a fixed rate does not."""
-    words = ["quorumeter", "sweep", "--users", "20", "--record-count", "1"]
-    summary = summarise(make_run(stamped("generator-bound", 0, **CLOSED), command=words))
-    assert summary.next_command == f"{shlex.join(words)} --processes 2"
-    assert planned(summary.next_command, capsys)["users"] == 20
+    summary = summarise(make_run(stamped("generator-bound", 0, **CLOSED)))
+    assert "instead of in a closed loop" in summary.advice
 
 
-def test_the_rate_is_kept_if_an_idle_load_generator_lagged(make_run):
-    lag = "the generator was late, which is at least 30% of every response time"
-    words = ["quorumeter", "sweep", "--rate", "100"]
-    summary = summarise(make_run(stamped("generator-bound", 3, reason=lag), command=words))
-    assert summary.next_command == shlex.join(words)
-    assert "otherwise idle" in summary.advice
+def test_no_lower_rate_is_suggested_if_an_idle_load_generator_lagged(make_run):
+    summary = summarise(make_run(stamped("generator-bound", 3)))
+    assert summary.next_command is None
+    assert "this machine cannot measure" in summary.advice
 
 
 def test_the_rate_is_below_what_a_saturated_store_achieved(make_run, capsys):
@@ -76,7 +72,7 @@ def test_no_command_is_better_than_one_with_other_links(make_run):
     links = msgspec.to_builtins([Link(((0.0, 0.1), (0.5, 0.2), (1.0, 1.0)))] * 5)
     summary = summarise(make_run(lab(links=links), command=["a_program.py"]))
     assert summary.next_command is None
-    assert summary.advice.endswith("(--rate 290 --duration 4).")
+    assert summary.advice.endswith("(--rate 260 --duration 10).")
 
 
 def test_a_password_that_an_old_version_stored_is_not_repeated(make_run):
@@ -91,21 +87,11 @@ def test_delays_that_the_parent_command_did_not_pass_on_are_not_suggested(make_r
     assert "1:2,30:40" not in command
 
 
-@pytest.mark.parametrize(
-    ("engine", "k_option", "expected"),
-    [
-        ("mariadb", ["--k", "0,1"], "--followers 2 --delay 1:3"),
-        ("mysql", ["--k=0-5"], "--followers 2 --delay 1:3"),
-        ("nats", [], "--delay 1:3"),
-    ],
-)
-def test_a_lighter_cluster_is_suggested_if_no_rate_avoids_cpu_contention(
-    make_run, capsys, engine, k_option, expected
-):
-    words = ["quorumeter", "sweep", "--engine", engine, *k_option]
+@pytest.mark.parametrize("engine", ["mariadb", "mysql", "nats"])
+def test_a_delay_is_suggested_if_no_rate_avoids_cpu_contention(make_run, capsys, engine):
+    words = ["quorumeter", "sweep", "--engine", engine]
     spec = ClusterSpec(engine=engine, followers=4, ack="memory", links=same_links(1, (0.0, 0.0)))
-    pilot = {"default_rate_per_s": 260.0, "rate_per_s": 25.0, "is_sustained": False}
-    rows, clusters = stamped("machine-bound", *range(6)), [msgspec.to_builtins(spec)]
-    summary = summarise(make_run(rows, command=words, clusters=clusters, pilot=pilot))
-    assert summary.next_command == f"quorumeter sweep --engine {engine} {expected}"
-    assert planned(summary.next_command, capsys)["delay_ms"] == [1.0, 3.0]
+    rows = stamped("machine-bound", *range(6), delay_ms=(0.0, 0.0))
+    summary = summarise(make_run(rows, command=words, clusters=[msgspec.to_builtins(spec)]))
+    assert summary.next_command == f"quorumeter sweep --engine {engine} --delay 10:20"
+    assert planned(summary.next_command, capsys)["delay_ms"] == [10.0, 20.0]

@@ -1,0 +1,128 @@
+"""Clauses on which run would decide an open requirement; pure.
+
+If a run has tried and failed, its own remedy is passed on, because repeating it would fail again.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from orchestration import shell
+from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.commands.chaos.results import ChaosSummary, counting_condition
+from orchestration.commands.saturate import next_command as after_search
+from orchestration.commands.saturate.results import SearchRun, summarise
+from orchestration.commands.sweep import next_command as after_sweep
+from orchestration.config.limits import format_quorums
+from orchestration.config.options import cluster_options, workload_options
+from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.wording import engine_of, piloted_options
+from orchestration.report.markup import code, literal
+from orchestration.report.suggestion import Suggestion, repeat, repeatable
+from orchestration.runs.records import Run
+
+TRIAL_COUNTS: Final = (5, 20)
+# The number of requests varies between trials.
+SAMPLES_MARGIN: Final = 1.1
+TOO_NEAR: Final = "that is too near the limit to decide on this machine"
+LINK_OPTIONS: Final = ("--scenario", "--delay", "--delay-model")
+
+
+class NextRuns(NamedTuple):
+    """The runs of one engine, from which further commands are derived."""
+
+    ack: str
+    quorums: Sequence[int]
+    sweep: Run | None
+    search: SearchRun | None
+    losses: Sequence[ChaosSummary]
+
+    def for_failovers(self, k: int) -> str:
+        tested = {outcome.k: (run, outcome) for run in self.losses for outcome in run.outcomes}
+        if k in tested:
+            run, outcome = tested[k]
+            if outcome.has_too_few_faults:
+                remedy = Suggestion(run.advice, run.next_command).as_clause()
+                return (
+                    f"too few faults occurred {counting_condition(is_aimed=run.is_aimed)}; {remedy}"
+                )
+        untested = sorted({k} | ({*self.quorums} - {*tested}))
+        return f"failovers were not tested; {self._run('chaos', untested, {})}"
+
+    def for_latency(self, latency: Configuration | None, statistic: str = "mean") -> str:
+        run = self.sweep
+        if run is None:
+            return "not measured; run `quorumeter sweep`"
+        if latency is None:
+            return f"not measured; {self._repeat_sweep('with this k', self._select(self.quorums))}"
+        if latency.status == "invalid":
+            return f"not measured, because {literal(latency.reason)}"
+        if statistic in latency.shown_ms or not latency.is_quotable:
+            suggestion = after_sweep.suggest(
+                run, configurations_of(run.rows, run.manifest.ack), needs_p99=statistic == "p99"
+            )
+            return f"the sweep was distorted; {suggestion.as_clause()}"
+        smallest = min(run.rows, key=lambda row: row.headline_ok)
+        factor = SAMPLES_MARGIN * SAMPLES_NEEDED[statistic] / max(smallest.headline_ok, 1)
+        longer = {"--duration": math.ceil(factor * (smallest.measured_s or smallest.duration_s))}
+        if latency.trials == 1:  # a requirement needs an interval too
+            longer["--trials"] = TRIAL_COUNTS[0]
+        return f"too few samples; {self._repeat_sweep('with longer trials', longer)}"
+
+    def for_narrower_interval(self, latency: Configuration) -> str:
+        if more := [trials for trials in TRIAL_COUNTS if trials > latency.trials]:
+            return self._repeat_sweep("with more trials", {"--trials": more[0]})
+        return TOO_NEAR
+
+    def for_rate(self, k: int, rate_per_s: float) -> str:
+        """A search that starts at a rate tests exactly that rate, and so decides it."""
+        start = {"--start": rate_per_s}
+        if self.search is None:
+            custom = self.sweep.manifest.custom if self.sweep else None
+            workload = workload_options(custom) if custom else {}
+            return self._run("saturate", self.quorums, {**workload, **start})
+        run, summary = self.search.run, summarise(self.search)
+        result = next((result for result in summary.results if result.k == k), None)
+        if result and result.found in {"at-least", "unknown"}:
+            return after_search.suggest(run, [result]).as_clause()
+        rates = self.search.goal.search
+        if result and rate_per_s < math.ceil(rates.lowest_rate_per_s):
+            return ""  # the search would not start there
+        if result and rate_per_s == rates.first_rate_per_s:
+            return TOO_NEAR
+        command = repeatable(run.manifest.command, "saturate")
+        changes = self._select(self.quorums) | start
+        return repeat("Repeat the search from this rate", command, changes).as_clause()
+
+    def _repeat_sweep(self, how: str, changes: Mapping[str, object]) -> str:
+        command = None
+        if self.sweep and (words := repeatable(self.sweep.manifest.command, "sweep")):
+            # A quick sweep has a single trial.
+            words = [word for word in words if word != "--quick"]
+            command = shell.with_options(words, piloted_options(self.sweep.manifest))
+        return repeat(f"Repeat the sweep {how}", command, changes).as_clause()
+
+    def _select(self, quorums: Sequence[int]) -> dict[str, object]:
+        if self.sweep and engine_of(self.sweep.manifest).axis == "size":
+            return {"--size": ",".join(str(2 * k + 1) for k in quorums)}
+        return {"--k": format_quorums(quorums)}
+
+    def _run(self, name: str, quorums: Sequence[int], more: Mapping[str, object]) -> str:
+        """Return a clause with another command on the cluster of the sweep, if that was local."""
+        if self.sweep is None or self.sweep.manifest.cluster.place != "local":
+            return f"run `quorumeter {name}` with this k"
+        manifest, engine = self.sweep.manifest, engine_of(self.sweep.manifest)
+        spec = max(
+            manifest.clusters, key=lambda cluster: cluster.followers, default=manifest.cluster
+        )
+        options = cluster_options(spec, engine, [self.ack])
+        # Chaos cannot partition links without a delay, so it needs its own default then.
+        is_default = name == "chaos" and not spec.has_delays and not engine.delays_own_links
+        for option in ("--out",) if is_default else (*LINK_OPTIONS, "--out"):
+            options[option] = shell.value_of(manifest.command, option)
+        # A chaos run has one size, which must be the largest of the sweep.
+        if name != "chaos" or engine.axis == "k":
+            options |= self._select(quorums)
+        elif spec.followers // 2 not in quorums:
+            return "advice can use a chaos run only for the largest size of a sweep"
+        return f"run {code(shell.join(['quorumeter', name, *shell.to_words({**options, **more})]))}"

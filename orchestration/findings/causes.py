@@ -1,0 +1,102 @@
+"""Tells the causes of distorted trials apart, from what the trials recorded. Pure.
+
+The same status can have different causes. Nodes wait for a core if the load is too high, but also
+at any rate if each write wakes more nodes than there are cores.
+"""
+
+from collections.abc import Mapping, Sequence
+from statistics import fmean
+from typing import Any, Final, NamedTuple
+
+from orchestration.engines.registry import known
+from orchestration.engines.spec import ClusterSpec
+from orchestration.runs.records import TrialRow
+from orchestration.trials.audit import ACCOUNTED_SHARE, FOREIGN_SHARE
+
+# Below this use of a core, the load generator was delayed by something other than its own work.
+IDLE_GENERATOR_SHARE: Final = 0.5
+BUSY_SHARE: Final = 0.5
+# Less than this share of the cores may be the relay, the tool itself, or the system's rounding.
+OTHER_PROGRAMS_SHARE: Final = 0.35
+SHORTEST_DELAYS_MS: Final = (5, 10, 20, 40)
+# An added latency is valid if a distorted baseline is at most `FOREIGN_SHARE` of it. This factor
+# leaves room for a baseline that doubles.
+DELAY_PER_BASELINE: Final = 2 / FOREIGN_SHARE
+
+
+class Delay(NamedTuple):
+    shortest_ms: int
+    longest_ms: int
+
+    def __str__(self) -> str:
+        return f"{self.shortest_ms}:{self.longest_ms}"
+
+
+def usable_cores(machine: Mapping[str, Any]) -> float:
+    return min(filter(None, [machine.get("cores"), machine.get("cpu_quota")]), default=1.0)
+
+
+def cores_used(row: TrialRow) -> float:
+    """Return how many cores the load generator and the nodes on this machine kept busy."""
+    request_us = (row.machine.store_cpu_us or 0.0) + (row.machine.generator_cpu_us or 0.0)
+    completed = row.samples + sum(row.errors.values())
+    return request_us * completed / row.measured_s / 1e6 if row.measured_s else 0.0
+
+
+def has_fallen_behind(row: TrialRow) -> bool:
+    """Whether a trial missed its rate. A lagging load generator hides that in the status."""
+    if row.status == "saturated":
+        return True
+    if row.rate is None or row.achieved_rate is None or row.offered_rate is None:
+        return False
+    return row.status != "ok" and row.achieved_rate < ACCOUNTED_SHARE * row.offered_rate
+
+
+def is_generator_busy(row: TrialRow) -> bool:
+    return (row.generator_cpu_share or 0.0) > IDLE_GENERATOR_SHARE
+
+
+def is_load_too_high(rows: Sequence[TrialRow], cores: float) -> bool:
+    """Whether requests got in each other's way, so that fewer of them would be less distorted."""
+    if any(row.users or has_fallen_behind(row) or is_generator_busy(row) for row in rows):
+        return True
+    # The nodes' own CPU time is unknown if they run in containers, say.
+    if all(
+        row.machine.store_cpu_us is None and (row.machine.busy or 0.0) > BUSY_SHARE for row in rows
+    ):
+        return True
+    return fmean(map(cores_used, rows)) > FOREIGN_SHARE * cores
+
+
+def is_crowded(spec: ClusterSpec, cores: float) -> bool:
+    """Whether there is no core for each local node and the load generator."""
+    return spec.attached is None and spec.followers + 2 > cores
+
+
+def separating_delay(spec: ClusterSpec, rows: Sequence[TrialRow], cores: float) -> Delay | None:
+    """Return a link delay if nodes compete for cores at any rate; otherwise None.
+
+    Without link delays, each write wakes all followers at once. Delays and zones that the user
+    has chosen are the subject of the measurement, so they are never replaced.
+    """
+    engine = known(spec.engine)
+    has_links = spec.custom_links or any(any(row.delay_ms or ()) for row in rows)
+    if engine is None or engine.delay_ms is None or has_links:
+        return None
+    if not is_crowded(spec, cores) or not any(row.k and row.operation != "read" for row in rows):
+        return None
+    baseline_ms = min(filter(None, (row.service_ms.mean for row in rows)), default=0.0)
+    long_enough = (ms for ms in SHORTEST_DELAYS_MS if ms >= DELAY_PER_BASELINE * baseline_ms)
+    shortest_ms = next(long_enough, SHORTEST_DELAYS_MS[-1])
+    return Delay(shortest_ms, 2 * shortest_ms)
+
+
+def were_others_running(rows: Sequence[TrialRow], machine: Mapping[str, Any]) -> bool:
+    """Whether other programs used much of the CPU time in every trial."""
+    cores = machine.get("cores", 1)
+    return all(
+        row.machine.store_cpu_us
+        and not row.is_custom  # the user's application is part of the run
+        and (row.machine.busy or 0.0) - cores_used(row) / cores > OTHER_PROGRAMS_SHARE
+        for row in rows
+    )
