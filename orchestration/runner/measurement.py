@@ -195,7 +195,7 @@ class Measurement:
         self._shared.clear()  # nothing may be derived from it
         if trial.attempt != BURN_IN:
             self.repeats[trial] += 1
-        self.progress.trial_set_aside(trial, row)
+        self.progress.trial_set_aside(trial, row, is_derived=self.scenario.run_of(trial) != trial)
 
     def check_leader(self) -> None:
         """Raise `ClusterError` if the leader is down after the last trial."""

@@ -102,9 +102,13 @@ class Progress:
         line = f"[{self._done}/{self._total}] {describe_trial(trial, row)}"
         self.say(f"{line}{self._line_end()}", is_result=True)
 
-    def trial_set_aside(self, trial: PlannedTrial, row: Mapping[str, Any]) -> None:
+    def trial_set_aside(
+        self, trial: PlannedTrial, row: Mapping[str, Any], *, is_derived: bool = False
+    ) -> None:
         """Print the result of a discarded trial: a burn-in, or a distorted attempt."""
         what = "not counted" if trial.attempt == BURN_IN else "will be repeated"
+        if is_derived:
+            what += ", derived from k=0"
         self.say(f"[{what}] {describe_trial(trial, row)}", is_result=True)
 
     def _reach(self, done: int) -> None:
