@@ -192,7 +192,8 @@ def missing(run: Run, lacking: str) -> str | None:
 def _progress(run: Run) -> str:
     """Return "The run was interrupted after 8 of 18 trials"."""
     planned, done = run.manifest.planned_trials, len(run.rows)
-    finished = count(done, "trial") if planned is None else f"{done} of {count(planned, 'trial')}"
+    noun = "result" if run.manifest.settings.is_quick else "trial"  # most of these are derived
+    finished = count(done, noun) if planned is None else f"{done} of {count(planned, noun)}"
     endings = {
         "interrupted": "was interrupted after",
         "failed": "failed after",

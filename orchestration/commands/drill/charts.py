@@ -1,21 +1,24 @@
 """The charts of a drill."""
 
+import math
 from collections import Counter
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Reads
-from orchestration.commands.drill.summary import DrillSummary, ReaderResult
+from orchestration.commands.drill.summary import ApplicationResult, DrillSummary, ReaderResult
 from orchestration.report import charts
 
 if TYPE_CHECKING:
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
 TIMELINE: Final = "Writes during the drill"
 VISIBILITY: Final = "Time until the reader saw a write"
 # The timeline uses the largest unit of which the drill lasted at least five.
 _TIME_UNITS: Final = {"Hours": 3_600, "Minutes": 60, "Seconds": 1}
+REQUESTS_PER_STEP: Final = 8
 
 
 def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figure":
@@ -37,7 +40,7 @@ def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figur
         acknowledged = rates(timeline.acknowledged)
         axes.stairs(acknowledged, edges, color=charts.BLUE, lw=1.6, label="acknowledged", zorder=3)
         if any(timeline.failed) or (app and any(app.failed)):
-            axes.stairs(rates(timeline.failed), edges, color=charts.GREY, label="failed or unknown")
+            axes.stairs(rates(timeline.failed), edges, color=charts.GREY, label="not acknowledged")
         if summary.lost:
             lost = rates(timeline.lost)
             axes.stairs(
@@ -67,8 +70,7 @@ def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figur
         )
         if app:
             below = figure.add_axes((0.12, 0.2, 0.85, 0.24), sharex=axes)
-            below.stairs(rates(app.succeeded), edges, color=charts.BLUE, lw=1.6, zorder=3)
-            below.stairs(rates(app.failed), edges, color=charts.GREY)
+            _draw_requests(below, app, edges, timeline.step_s)
             for outage in outages:
                 span = outage.start_s / unit_s, outage.end_s / unit_s
                 below.axvspan(*span, color=charts.PALE, lw=0, zorder=0)
@@ -76,6 +78,22 @@ def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figur
             axes.set(xlabel="", ylabel="Database\nwrites/s")
             axes.tick_params(labelbottom=False)
     return figure
+
+
+def _draw_requests(
+    axes: "Axes", app: ApplicationResult, edges: Sequence[float], step_s: float
+) -> None:
+    """Rare requests get longer steps, because each would otherwise be a spike that hides others."""
+    steps, requests = len(app.succeeded), sum(app.succeeded) + sum(app.failed)
+    merged_steps = math.ceil(REQUESTS_PER_STEP * steps / max(requests, 1))
+    bounds = [*range(0, steps, merged_steps), steps]
+    merged_edges = [edges[bound] for bound in bounds]
+
+    def rates(counts: Sequence[int]) -> list[float]:
+        return [sum(counts[first:end]) / (end - first) / step_s for first, end in pairwise(bounds)]
+
+    axes.stairs(rates(app.succeeded), merged_edges, color=charts.BLUE, lw=1.6, zorder=3)
+    axes.stairs(rates(app.failed), merged_edges, color=charts.GREY)
 
 
 def draw_visibility(run: DrillRun, reader: ReaderResult, footnote: str) -> "Figure":

@@ -225,7 +225,11 @@ def _requests(requests: Sequence[RequestResult]) -> Table:
                 is_key=True,
             ),
             Column("down", [*map(_request_downtime, shown)]),
-            Column("errors until", [ABSENT if s is None else f"+{seconds(s)}" for s in untils_s]),
+            Column(
+                "errors until",
+                [ABSENT if s is None else f"+{seconds(s)}" for s in untils_s],
+                rank=1,
+            ),
             Column("failed", [f"{request.errors:,}" for request in shown]),
             Column("slowest", [seconds(request.slowest_s) for request in shown], rank=1),
         ],
@@ -259,7 +263,7 @@ def _outage_columns(
         Column(heading, [str(outage.number) for outage in outages], is_key=True),
         words("started", [f"{outage.started_at:%H:%M:%S}" for outage in outages], rank=2),
         words("failover", ["yes" if outage.new_server else "no" for outage in outages]),
-        Column("k", [ABSENT if outage.k is None else str(outage.k) for outage in outages]),
+        Column("k", [ABSENT if outage.k is None else str(outage.k) for outage in outages], rank=1),
         Column(
             "downtime",
             ["> " * (not outage.is_over) + seconds(outage.downtime_s) for outage in outages],

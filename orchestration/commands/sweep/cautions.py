@@ -18,7 +18,6 @@ from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
 from orchestration.runs.records import Run
-from orchestration.text import plural
 from orchestration.trials.local_target import is_on_this_machine
 
 # If the p99 is this many times the uncorrected p99, the cluster stalled.
@@ -193,10 +192,6 @@ def _conditions(
             "The cluster is on this machine, so unmeasured CPU contention may add latency.",
             "Run quorumeter on another machine.",
         )
-    if not any(configuration.k for configuration in configurations):
-        return
-    if all(configuration.parity == "none" for configuration in configurations):
-        followers = plural(wording.engine_of(manifest).follower_noun)
-        yield Caution("No replica check was run.", f"Name the {followers} with --follower.")
-    if not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):
+    has_quorum = any(configuration.k for configuration in configurations)
+    if has_quorum and not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):
         yield Caution("No network delay was simulated.", "" if summary.advice else "Try --delay.")

@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Run
 
-__all__ = ["Suggestion", "suggest"]
-
 # The fraction of the machine's highest rate that leaves cores idle. It is low, because a single
 # request needs more CPU time than one of many.
 QUIET_SHARE: Final = 0.1

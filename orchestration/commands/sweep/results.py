@@ -16,7 +16,7 @@ from orchestration.commands.sweep.headline import (
     main_configuration,
     same_except_k,
 )
-from orchestration.commands.sweep.next_command import Suggestion, suggest
+from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.commands.sweep.requests import with_rare_names_pooled
 from orchestration.errors import OF_VERDICT, ExitCode
@@ -38,6 +38,7 @@ from orchestration.findings.threshold_results import (
 from orchestration.findings.threshold_results import exit_code as of_thresholds
 from orchestration.findings.waiting import Doubt, doubt_about_wait
 from orchestration.findings.wording import listed
+from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import merge_reasons
 from orchestration.text import count
 
@@ -104,7 +105,7 @@ def summarise(run: Run) -> Summary:
         title, second = "The replicas have different data, so this run gives no guarantee", title
     text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
     was_busy = main and not doubt and (is_hidden or _was_busy(configurations, main))
-    advice, command = suggest(run, configurations) if was_busy else Suggestion("", None)
+    advice, command = suggest(run, configurations) if was_busy else Suggestion()
     guarantees = []
     # A run in which replicas differ has refuted what its write quorum should guarantee.
     if main and not doubt and verdict != "violated":

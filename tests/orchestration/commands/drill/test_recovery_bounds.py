@@ -35,9 +35,14 @@ def drills_of(make_application, seeds):
         yield seed, Drill(make_application(random), random)
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(100), pytest.param(range(100, 10_000), marks=pytest.mark.extended)], ids=str
-)
+# In batches, so that parallel workers can share the 10,000 cases.
+MORE_SEEDS = [
+    pytest.param(range(first, first + 1_100), marks=pytest.mark.extended)
+    for first in range(100, 10_000, 1_100)
+]
+
+
+@pytest.mark.parametrize("seeds", [range(100), *MORE_SEEDS], ids=str)
 def test_no_limit_is_decided_against_the_truth(seeds):
     for seed, drill in drills_of(any_application, seeds):
         truth_s = min(drill.true_downtime_s, 10**9)

@@ -31,7 +31,7 @@ def document_of(run):
 
 
 def write_report(folder):
-    with patch.object(charts, "to_png", lambda _: b""):
+    with patch.object(charts, "_png", lambda *_: b""):
         return report.RUN_TYPE.write(folder)
 
 
