@@ -17,6 +17,8 @@ from orchestration.text import count
 # From best to worst: a cluster has the status of its worst replica.
 ParityStatus = Literal["match", "none", "error", "mismatch"]
 MAX_NAMED_KEYS = 20
+MAX_COMPARISONS = 20
+COMPARE_AGAIN_AFTER_S = 1.0
 
 
 class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -180,18 +182,30 @@ def compare_contents(
     def contents(url: str) -> dict[str, str]:
         return {key: value for key, value in cluster.contents(url).items() if tag in key}
 
-    try:
+    def compare_once() -> Parity | None:
+        """Return None if a change of the leader's data may explain a mismatch."""
         first = positions_of(cluster) if tag else None
         goal = None if first is None else first.leader
         wait_until_settled(
             lambda: behind(positions_of(cluster), goal), say, clock=clock, sleep=sleep
         )
         leader = contents(cluster.leader_url)
+        parity = compare_followers(
+            cluster.follower_urls, lambda _, url: compare(url, leader, contents(url)), len(leader)
+        )
+        if parity.status == "mismatch" and contents(cluster.leader_url) != leader:
+            return None
+        return parity
+
+    # An overloaded leader keeps applying writes that their clients have abandoned.
+    try:
+        for _ in range(MAX_COMPARISONS):
+            if parity := compare_once():
+                return parity
+            sleep(COMPARE_AGAIN_AFTER_S)
     except ClusterError as problem:
         return nothing_compared(cluster.follower_urls, problem)
-    return compare_followers(
-        cluster.follower_urls, lambda _, url: compare(url, leader, contents(url)), len(leader)
-    )
+    return nothing_compared(cluster.follower_urls, "it was still changing")
 
 
 def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: str = "") -> Parity:

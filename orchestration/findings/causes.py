@@ -52,6 +52,12 @@ def has_fallen_behind(row: TrialRow) -> bool:
     return row.status != "ok" and row.achieved_rate < ACCOUNTED_SHARE * row.offered_rate
 
 
+def has_timed_out(row: TrialRow) -> bool:
+    """Whether most errors were timeouts while other requests succeeded, as in an overload."""
+    timeouts = sum(errors for code, errors in row.errors.items() if code.endswith("timeout"))
+    return row.samples > 0 and 2 * timeouts > sum(row.errors.values())
+
+
 def is_generator_busy(row: TrialRow) -> bool:
     return (row.generator_cpu_share or 0.0) > IDLE_GENERATOR_SHARE
 

@@ -20,7 +20,7 @@ from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.commands.sweep.requests import with_rare_names_pooled
 from orchestration.errors import OF_VERDICT, ExitCode
-from orchestration.findings import wording
+from orchestration.findings import causes, wording
 from orchestration.findings.configurations import (
     Configuration,
     RunVerdict,
@@ -104,7 +104,7 @@ def summarise(run: Run) -> Summary:
     if verdict == "violated":
         title, second = "The replicas have different data, so this run gives no guarantee", title
     text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
-    was_busy = main and not doubt and (is_hidden or _was_busy(configurations, main))
+    was_busy = main and not doubt and (is_hidden or _was_busy(run, configurations, main))
     advice, command = suggest(run, configurations) if was_busy else Suggestion()
     guarantees = []
     # A run in which replicas differ has refuted what its write quorum should guarantee.
@@ -142,11 +142,13 @@ def _without_costs(configuration: Configuration) -> Configuration:
     return replace(configuration, cost_ms=None, disk_cost_ms=None, shown_cost_ms=shown)
 
 
-def _was_busy(configurations: Sequence[Configuration], main: Configuration) -> bool:
+def _was_busy(run: Run, configurations: Sequence[Configuration], main: Configuration) -> bool:
     """Whether the main result is distorted, and idle cores would correct that."""
     shown = main.shown_cost_ms or main.shown_ms.get("mean")
-    statuses = {main.status, same_except_k(configurations, main)[0].status}
-    return bool(shown and shown.mark) and "invalid" not in statuses
+    baseline = same_except_k(configurations, main)[0]
+    trials = [row for row in run.rows if main.has(row) or baseline.has(row)]
+    invalid = [row for row in trials if row.status == "invalid"]
+    return bool(shown and shown.mark) and all(map(causes.has_timed_out, invalid))
 
 
 def _doubt_about_cost(main: Configuration) -> Doubt | None:

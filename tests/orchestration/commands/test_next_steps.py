@@ -28,6 +28,7 @@ from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
 from orchestration.runs.pilot import Pilot
+from orchestration.runs.reasons import Code
 from orchestration.runs.records import MachineUse, Run, read_run
 from tests.orchestration.report import simulated, simulated_search
 
@@ -67,6 +68,15 @@ def test_a_sweeps_remedy_follows_from_the_cause(name, rate, delay, pilot):
     remedies = [warning.remedy for warning in document(run, summary).warnings if warning.remedy]
     assert remedies == [summary.advice]
     assert_is_accepted(summary.next_command)
+
+
+@pytest.mark.parametrize(("error", "is_overload"), [("connect_timeout", True), ("denied", False)])
+def test_a_sweep_that_timeouts_made_invalid_gets_a_lower_rate(error, is_overload):
+    run = recorded("postgres-3000")
+    values = {"failed": 900, "completed": 3_000, "limit": 0.01}
+    invalid = {"status": "invalid", "reason_code": Code.MANY_ERRORS, "reason_values": values}
+    rows = [replace(row, errors={error: 900}, **invalid) for row in run.rows]
+    assert bool(summarise(Run(run.manifest, rows)).next_command) is is_overload
 
 
 def test_no_delay_is_added_if_each_node_has_a_core():

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import msgspec
+import pytest
 
 from orchestration.engines.nats import NATS
 from orchestration.engines.nats import cluster as nats
@@ -141,3 +142,15 @@ def test_comparison_with_no_replica_is_not_a_match():
         "replicas": (),
         "key_count": None,
     }
+
+
+@pytest.mark.parametrize(("late_writes", "status"), [(5, "match"), (10**9, "error")])
+def test_writes_that_arrive_during_the_comparison_are_no_mismatch(late_writes, status):
+    reads = count()
+    cluster = SimpleNamespace(
+        leader_url="leader",
+        follower_urls={"known": "follower"},
+        positions=lambda: None,
+        contents=lambda _: {"a": min(next(reads), late_writes)},
+    )
+    assert compare_contents(cluster, sleep=lambda _: None).status == status
