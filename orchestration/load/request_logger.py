@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import traceback
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 import gevent
 import msgspec
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 TICK_S = 0.25
 REDIRECTS = (301, 302, 303, 307, 308)
+_FAILURE = re.compile("error|fail", re.IGNORECASE)
 
 
 class RequestLogger:
@@ -85,10 +87,19 @@ class RequestLogger:
 
 
 def _redirect_of(response: Any) -> str:
-    """Returns only a path, because a query may contain a token."""
     # A client of the locustfile's own can report any object as its response.
     with suppress(AttributeError, TypeError, ValueError):
         for step in reversed([*getattr(response, "history", ()), response]):
             if step.status_code in REDIRECTS:
-                return str(urlsplit(step.headers.get("location", "")).path).partition(";")[0]
+                return _without_values(step.headers.get("location", ""))
     return ""
+
+
+def _without_values(url: str) -> str:
+    """Returns "/cart?error" for "/cart?error=database". A value may be a token."""
+    parts = urlsplit(url)
+    path = parts.path.partition(";")[0]
+    names = {
+        f"{name}=error" if _FAILURE.match(value) else name for name, value in parse_qsl(parts.query)
+    }
+    return f"{path}?{'&'.join(sorted(names))}" if names else path

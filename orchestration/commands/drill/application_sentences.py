@@ -11,7 +11,7 @@ from orchestration.report.markup import code
 from orchestration.text import count, seconds, seconds_span, share
 
 # The ends of a narrower interval are shown as one figure, unless a limit lies between them.
-NOTICEABLE_S: Final = 1.0
+NOTICEABLE_S: Final = 0.5
 _MORE_REQUESTS: Final = "Raise `--users`, and give URLs that do the same work one `name=`."
 
 
@@ -81,7 +81,12 @@ def warnings(app: ApplicationResult) -> Iterator[Caution]:
             f"{count(app.stopped_users, 'user')} of the locustfile stopped during the drill.",
             "Let their tasks return instead of raising `StopUser`.",
         )
-    if failed_before := [kind for kind in app.kinds if kind.usual_errors]:
+    if ambiguous := app.kinds_in("ambiguous"):
+        yield Caution(
+            f"{_names(ambiguous)} often failed before the fault too, which can hide new failures.",
+            "Fix those errors, or accept only the expected ones with `catch_response`.",
+        )
+    elif failed_before := [kind for kind in app.kinds if kind.usual_errors]:
         yield Caution(
             f"{_names(failed_before)} already failed before the fault.",
             "Such errors count only while they are clearly more common, so fix their cause.",

@@ -34,6 +34,8 @@ STREAK_FACTOR: Final = 7
 # How long the drill waits for a full streak, and for a request that is no longer sent.
 PATIENCE_NS: Final = 60 * NS_PER_S
 SHARE_WINDOW: Final = 200
+# More usual errors than this can hide a partial failure.
+MAX_USUAL_SHARE: Final = 0.1
 
 
 class Fault(NamedTuple):
@@ -111,6 +113,8 @@ class _Errors:
 
     counted: int = 0
     ignored: int = 0
+    _responses: int = 0
+    _has_new_error: bool = False
     until_ns: int | None = None
     _recent: deque[bool] = field(default_factory=lambda: deque(maxlen=FULL_STREAK))
     _ignored_in_a_row: deque[Response] = field(default_factory=lambda: deque(maxlen=FULL_STREAK))
@@ -119,6 +123,7 @@ class _Errors:
         """Return the failures that count from now on, which can include earlier ones."""
         is_usual = response.error in baseline.errors
         self._recent.append(is_usual)
+        self._responses += 1
         if not response.error:
             self._ignored_in_a_row.clear()
             return []
@@ -131,9 +136,16 @@ class _Errors:
             failures = [*self._ignored_in_a_row, response]
             self.ignored -= len(self._ignored_in_a_row)
             self._ignored_in_a_row.clear()
+        else:
+            self._has_new_error = True
         self.counted += len(failures)
         self.until_ns = max(self.until_ns or 0, response.end_ns - fault.start_ns)
         return failures
+
+    @property
+    def are_ambiguous(self) -> bool:
+        """Whether usual errors are common, and nothing shows that the fault causes other ones."""
+        return not self._has_new_error and self.ignored > MAX_USUAL_SHARE * self._responses
 
 
 class Series:
@@ -283,6 +295,8 @@ class Series:
             return "unconfirmed"
         if self.is_suspicious and not self.errors.counted:
             return "unchecked"
+        if self.errors.are_ambiguous:
+            return "ambiguous"
         return "working"
 
     def result(self, now_ns: int, baseline_end_ns: int, hung_ns: int | None) -> RequestResult:

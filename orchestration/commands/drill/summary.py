@@ -17,7 +17,7 @@ NOT_OBSERVED: Final = "no request of the application showed the outage"
 APPLICATION_DOUBTS: Final = (NOT_RECOVERED, NOT_CONFIRMED, NOT_OBSERVED)
 """The doubts that leave the results on the database complete."""
 
-RequestState = Literal["working", "failing", "hanging", "unconfirmed", "unchecked"]
+RequestState = Literal["working", "failing", "hanging", "unconfirmed", "unchecked", "ambiguous"]
 
 
 class OutageResult(msgspec.Struct, kw_only=True):

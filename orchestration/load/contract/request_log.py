@@ -21,7 +21,7 @@ class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="r
     Attributes:
         error: a short code, and empty if Locust counted a success.
         user: tells apart the users that run at the same time.
-        redirect: the path to which the request was last redirected, if it was.
+        redirect: where the request was last redirected to: a path, and the names in its query.
         is_setup: whether it was sent from ``on_start`` or ``on_stop``.
         is_checked: whether the locustfile used ``catch_response``.
     """

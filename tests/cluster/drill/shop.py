@@ -105,7 +105,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _respond(self, status, body=b"{}"):
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
-        self.send_header("Location", "/login?token=secret")
+        self.send_header("Location", "/login?token=secret&status=failed")
         self.end_headers()
         self.wfile.write(body)
 

@@ -166,7 +166,9 @@ def test_redirect_to_the_login_page_is_a_failure(fail_over, user):
     assert drill.wait() == 2
     assert kinds_of(drill)["POST /orders"]["failing_share"] == 1
     lines = drill.lines("application/requests.jsonl")
-    assert {line["redirect"] for line in lines if "redirect" in line} == {"/login"}
+    assert {line["redirect"] for line in lines if "redirect" in line} == {
+        "/login?status=error&token"
+    }
 
 
 def test_users_that_stop_are_reported_and_leave_the_database_measured(fail_over):

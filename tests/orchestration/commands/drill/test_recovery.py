@@ -181,6 +181,13 @@ def test_usual_error_that_becomes_common_is_a_failure():
     assert result_of(*down("a", RESUMED_S), *errors).is_broken
 
 
+@pytest.mark.parametrize(("error", "state"), [("http_400", "ambiguous"), ("http_500", "working")])
+def test_common_errors_must_differ_from_those_of_the_outage(error, state):
+    usual = [response("a", step / 4 + 0.01, "http_400") for step in range(1, 4 * END_S)]
+    (kind,) = result_of(*down("a", RESUMED_S, error), *usual).kinds
+    assert (kind.state, kind.downtime_at_most_s is None) == (state, state == "ambiguous")
+
+
 def test_errors_after_the_trigger_are_not_usual():
     early = [*steady("a", end_s=6), *steady("a", 6, 15, "http_500"), *steady("a", 15)]
     assert bounds(result_of(*early, trigger_s=5)) == about(9, 9)
@@ -216,6 +223,7 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
         ("/users/{}", "/users/sign_in", True),
         ("/shop/home", "/shop/form", True),
         ("/home", "", True),
+        ("/", "/?error", True),
         ("/orders/17", "/users/sign_in", True),
         ("/login", "/login", False),
     ],
