@@ -12,7 +12,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import msgspec
 
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
-CHUNK_BYTES: Final = MIB
+CHUNK_BYTES: Final = 64 * KIB
 
 
 class FileKind(NamedTuple):

@@ -167,7 +167,8 @@ def check(cluster):
 def test_replicas_that_hold_the_same_match():
     """Equal contents at a common position match, under the URL that was asked."""
     comparison = check(FakeCluster([at(9)], {"a": "1"}, {"a": "1"}))
-    assert comparison == {"status": "match", "replicas": [{"url": REACHED, "status": "match"}]}
+    replicas = [{"url": REACHED, "status": "match"}]
+    assert comparison == {"status": "match", "replicas": replicas, "key_count": 1}
 
 
 def test_a_follower_that_lags_is_waited_for():
