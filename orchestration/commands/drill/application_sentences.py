@@ -110,10 +110,16 @@ def _may_be_normal(kind: RequestResult) -> bool:
 
 def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:
     if unconfirmed := app.kinds_in("unconfirmed"):
+        remedy = f"{_MORE_REQUESTS} The drill waits up to `--timeout`."
+        if unconfirmed[0].relapses:
+            remedy = (
+                "It failed again after successes. Raise `--timeout`, or accept expected errors "
+                "with `catch_response`."
+            )
         yield Caution(
             f"{_names(unconfirmed)} did not succeed often or long enough after the fault to show "
             "a recovery.",
-            "" if app.stopped_users else f"{_MORE_REQUESTS} The drill waits up to `--timeout`.",
+            "" if app.stopped_users else remedy,
         )
         return
     rare = [kind for kind in app.kinds if kind.errors and MIN_STREAK <= kind.streak < FULL_STREAK]

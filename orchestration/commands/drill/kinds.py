@@ -19,8 +19,8 @@ MIN_VARIANTS: Final = 10
 MIN_REPETITIONS: Final = 10
 # A segment of a path, or a value in a query.
 _PART: Final = re.compile(r"(?<=[/=])[^/?&=]+")
-# A number, or a word with several digits. "v2" and "step1" are not IDs.
-_ID: Final = re.compile(r"^\d$|\d\D*\d")
+# A number, also as in "item-3", or a word with several digits. "v2" and "step1" are not IDs.
+_ID: Final = re.compile(r"(^|[-_+])\d$|\d\D*\d")
 _WRITING_METHODS: Final = ("POST ", "PUT ", "PATCH ", "DELETE ")
 
 

@@ -248,6 +248,7 @@ def test_user_whose_tasks_keep_raising_has_not_recovered():
     [
         ("POST /bills/7/pay", "POST /bills/*/pay"),
         ("GET /v2/step1?do=buy&item=a1f3", "GET /v2/step1?do=buy&item=*"),
+        ("GET /search?q=book+3", "GET /search?q=*"),
         ("GET /users/zoe", "GET /users/*"),
         ("GET /users/me", "GET /users/me"),
         ("PUT /users/zoe", "PUT /users/zoe"),
