@@ -14,6 +14,7 @@ MIN_GAP_NS: Final = NS_PER_S // 2
 FREQUENT_FOR_NS: Final = 3 * NS_PER_S
 REDIRECTED: Final = "redirected"
 _LOGIN_OR_ERROR_PAGE: Final = re.compile(r"(log|sign)[-_]?[io]n|session|error", re.IGNORECASE)
+_LEADS_TO_LOGIN: Final = re.compile(r"(log|sign)[-_]?(in|on|out|up)|regist|session", re.IGNORECASE)
 
 
 @dataclass(slots=True)
@@ -50,8 +51,13 @@ class Baseline:
     def error_of(self, response: Response) -> str:
         """Return Locust's error, or `REDIRECTED` for a success that has a new destination."""
         destination = _destination(response)
-        if response.error or not self.successes or destination in self._destinations:
+        if response.error or destination in self._destinations:
             return response.error
+        if not self.successes:
+            is_expected = _LEADS_TO_LOGIN.search(response.name)
+            return (
+                REDIRECTED if _LOGIN_OR_ERROR_PAGE.search(destination) and not is_expected else ""
+            )
         if not destination:
             # A form that normally redirects is shown again if it cannot be saved.
             return REDIRECTED if is_write(response.name) else ""

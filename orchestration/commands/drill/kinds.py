@@ -7,6 +7,7 @@ may never be sent again, so only the kind ``POST /bills/*/pay`` can show whether
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from itertools import islice
 from typing import Final
 
@@ -38,11 +39,12 @@ class Kinds:
 
     def kind_of(self, name: str) -> str:
         name = without_ids(name)
-        if self._sent[name] >= MIN_REPETITIONS:
+        if not self._patterns or self._sent[name] >= MIN_REPETITIONS:
             return name
         return next((pattern for pattern in _patterns(name) if pattern in self._patterns), name)
 
 
+@lru_cache(maxsize=SAMPLE_LINES)
 def without_ids(name: str) -> str:
     return _PART.sub(lambda part: "*" if _ID.search(part[0]) else part[0], name)
 

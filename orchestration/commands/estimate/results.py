@@ -246,9 +246,8 @@ def _contention(
         return []
     warning = (
         f"With k={quorum.k}, one row can take at most {quorum.commits_per_s_per_client:,.0f} "
-        "commits/s, and a queue can form well below that rate. The whole server now handles "
-        f"{commits_per_s:,.0f} commits/s. If many of them update the same row, they can wait "
-        "far longer."
+        f"commits/s; the whole server handles {commits_per_s:,.0f} commits/s. If many update the "
+        "same row, they can wait far longer."
     )
     if lock_wait_share:
         warning += f" Sessions already wait for row locks {lock_wait_share:.1%} of the time."

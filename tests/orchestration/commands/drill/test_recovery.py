@@ -236,6 +236,12 @@ def test_new_destination_of_a_redirect_is_an_error(before, after, is_broken):
     assert result_of(*lines).is_broken is is_broken
 
 
+@pytest.mark.parametrize(("name", "is_broken"), [("GET /orders", True), ("GET /logout", False)])
+def test_request_without_a_baseline_must_not_lead_to_the_login_page(name, is_broken):
+    lines = [replace(line, redirect="/login") for line in steady(name, 20)]
+    assert result_of(*down("a", RESUMED_S), *lines).is_broken is is_broken
+
+
 def test_user_whose_tasks_keep_raising_has_not_recovered():
     lines = [response("a", 12.05, "http_500")]
     lines += [response(TASK_EXCEPTIONS, at_s, "KeyError") for at_s in range(13, END_S)]
