@@ -259,7 +259,7 @@ class Series:
             return max(FULL_STREAK, round(STREAK_FACTOR * mean_streak))
         if self.errors.ignored:
             return FULL_STREAK  # fewer responses cannot show that errors became more common
-        return MIN_STREAK if episode or is_write(self.name) else 1
+        return MIN_STREAK
 
     def _is_confirmed(self, now_ns: int) -> bool:
         is_quiet = not self._episode or now_ns - self._episode.trouble_ns >= self._settle_ns
@@ -269,7 +269,7 @@ class Series:
         """Whether more successes would add little."""
         if not self._is_confirmed(now_ns):
             return False
-        if self._needed_streak() < MIN_STREAK:
+        if not self.is_recurring:
             return True
         if self._episode and self._episode.relapses:
             return self._streak >= 2 * FULL_STREAK
