@@ -384,7 +384,10 @@ class LocalCluster(BaseCluster):
         if self._rejoining and self.is_whole():
             self._rejoining.clear()
         status = observe(self, partitioned=self._isolated)
-        self._rejoining -= {node.name for node in status.nodes if node.position is not None}
+        responding = {node.name for node in status.nodes if node.position is not None}
+        if self._rejoining & responding:
+            self.is_whole()  # the server may have finished starting only after the call above
+            self._rejoining -= responding
         is_leader_up = any(node.is_leader and node.state == NodeState.UP for node in status.nodes)
         return replace(
             status,
