@@ -272,7 +272,6 @@ def _outage_columns(
             "lost writes" if is_verified else "lost so far",
             ["unknown" if outage.lost is None else f"{outage.lost:,}" for outage in outages],
         ),
-        Column("interrupted writes", [*map(_unknown, outages)], rank=1),
     ]
 
 
@@ -295,6 +294,7 @@ def _all_outages(summary: DrillSummary) -> Table:
         look="main",
         columns=[
             *_outage_columns("outage", outages, is_verified=summary.is_verified),
+            Column("interrupted writes", [*map(_unknown, outages)], rank=1),
             *(
                 Column(heading, [seconds(time_s) if time_s else ABSENT for time_s in times_s])
                 for heading, times_s in optional.items()
