@@ -1,5 +1,6 @@
 """`Engine`: what Quorumeter knows about one replicated database before it starts a cluster."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.util import find_spec
@@ -20,6 +21,7 @@ SUPERVISED: Final = "orchestration.engines.background.supervised:SupervisedBackg
 OWN_RULE: Final = "own"
 """The promotion rule of engines whose nodes elect their leader."""
 
+_SCHEME_AND_USER: Final = re.compile(r"^[^/]*//(?:[^/?]*@)?")
 _PLACE_PHRASES: Final[Mapping[Place, str]] = {
     "local": "as local processes (--in local)",
     "compose": "in Docker Compose (--in compose)",
@@ -378,6 +380,10 @@ class Engine:
         if self.url_parameters is not None:
             check_parameters(parts.query, self.url_parameters, self.name, option)
         return address
+
+    def cluster_address(self, url: str) -> str:
+        """Return the part of a stored address that selects the cluster, without user or options."""
+        return _SCHEME_AND_USER.sub("", url).partition("?")[0]
 
     def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:  # noqa: ARG002 - for subclasses
         """The leader's address with the database that has the user's own tables."""

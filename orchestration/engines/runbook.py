@@ -11,7 +11,8 @@ from importlib import import_module
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.engines.engine import Engine, Manual
-from orchestration.text import plural, series
+from orchestration.engines.revealed import Revealed
+from orchestration.text import count, plural, series
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +43,8 @@ class Policy:
         zones: the zone of each server by name, the current leader first; empty if none are known.
         is_existing: whether it is for the user's own cluster.
         is_by_priority: whether that was measured waiting for particular followers, not the fastest.
+        url: the address of its newest drill, or else of its sweep; empty if neither exists.
+        readings: what it revealed at the start of each run and after each outage, oldest first.
     """
 
     engine: Engine
@@ -55,6 +58,13 @@ class Policy:
     zones: Mapping[str, str] = field(default_factory=dict)
     is_existing: bool = False
     is_by_priority: bool = False
+    url: str = ""
+    readings: tuple[Revealed, ...] = ()
+
+    @property
+    def now(self) -> Revealed:
+        """The newest reading; an empty one if there is none."""
+        return self.readings[-1] if self.readings else Revealed()
 
     def setting(self, name: str) -> str:
         """The value of one of `Engine.settings`."""
@@ -144,6 +154,17 @@ class Runbook:
     """What an operator needs to apply a `Policy`.
 
     Attributes:
+        title: the recommendation in the engine's words, without k or a period: "Send `WAIT 1`". It
+            begins with "Keep" if the setting is in force.
+        now: a sentence on the setting that was last seen; empty if none was.
+        configuration: the steps from that state to the policy; none if it is in force.
+        rollback: the steps back to the state that was seen before the policy was applied.
+        emergency: the steps that let blocked writes continue.
+        after_failover: sentences on what a failover changes about the protection or availability
+            of writes, and on the operator's choices; empty if it changes nothing.
+        loss_causes: sentences on how a drill can lose writes despite this k.
+        cautions: what the readings show that puts the cost or the protection in doubt.
+        drill_url: `Policy.url` with this k, if clients choose k; otherwise empty.
         conditions: sentences on when an acknowledged write is on fewer than k followers after all.
         too_few: a sentence on what happens to writes while too few followers are reachable.
         downtime_notes: sentences on what makes a real failover slower than the measured ones.
@@ -151,15 +172,34 @@ class Runbook:
         attach_notes: sentences on what ``sweep --attach`` needs to measure this configuration.
     """
 
+    title: str = ""
+    now: str = ""
     configuration: tuple[Step, ...]
     verification: tuple[Step, ...] = ()
     failover: tuple[Step, ...] = ()
     rollback: tuple[Step, ...] = ()
+    emergency: tuple[Step, ...] = ()
+    after_failover: str = ""
+    loss_causes: str = ""
+    cautions: tuple[str, ...] = ()
+    drill_url: str = ""
     conditions: tuple[str, ...] = ()
     too_few: str = ""
     downtime_notes: tuple[str, ...] = ()
     untested: tuple[str, ...] = ()
     attach_notes: tuple[str, ...] = ()
+
+
+def replication_of(policy: Policy) -> str:
+    """Return a noun phrase, such as "synchronous replication to 1 of 2 standbys"."""
+    if not policy.k:
+        return "asynchronous replication"
+    return f"synchronous replication to {policy.k} of {candidates_of(policy)}"
+
+
+def candidates_of(policy: Policy) -> str:
+    followers = count(policy.candidates, policy.engine.follower_noun)
+    return f"{followers} in other zones" if policy.wait.among else followers
 
 
 def fence_old_leader(policy: Policy) -> Step:

@@ -12,8 +12,8 @@ from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 def test_memo_works_from_configuration_to_rollback(make_cluster, tool, tmp_path, require_program):
     require_program("curl")
     memo = memo_for("kv", followers=3, k=2)
-    for_new_cluster, for_existing = memo.code("Configuration")
-    (verification,) = memo.code("Verification")
+    for_new_cluster, for_existing = memo.code("Change")
+    (verification,) = memo.code("Verify")
 
     def curl(command, node):
         words = [*shlex.split(filled_in(command, NODE_URL=node.url)), "--silent", "--noproxy", "*"]

@@ -229,9 +229,10 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         return Section(heading=prefix + heading, passages=passages, **flags)
 
     return [
-        steps("Configuration", runbook.configuration),
-        steps("Verification", runbook.verification),
-        steps("Rollback", runbook.rollback),
+        steps("Change", runbook.configuration),
+        steps("Verify", runbook.verification),
+        steps("Undo", runbook.rollback),
+        steps("If writes block", runbook.emergency),
         prose("Row locks", _row_limit(option, advice, policy)),
         prose("Data loss (RPO)", *[_guarantees(policy), runbook.conditions] * (policy.k > 0)),
         prose(

@@ -213,8 +213,8 @@ def test_answer_is_short_and_the_setting_is_not_folded(engine):
     print_document(Console(file=output), page)
     assert len(output.getvalue().split()) <= 80 - 7  # the paths of the report and the memo follow
     assert len(render_markdown(page, has_charts=False).split()) <= 600
-    assert page.blocks[0].heading == "Configuration"
-    assert {"Failover", "Rollback", "Not tested"} <= memo_of(advised).sections.keys()
+    assert page.blocks[0].heading == "Change"
+    assert {"Failover", "Undo", "Not tested"} <= memo_of(advised).sections.keys()
 
 
 def test_losses_that_no_fault_explains_are_no_small_risk():
@@ -515,7 +515,7 @@ def test_a_violation_of_k_0_alone_is_no_bad_news():
 
 def test_each_server_waits_for_the_standbys_outside_its_own_zone():
     memo = memo_for("postgres", followers=3, zones="abc")
-    pastes = memo.pastes("Configuration")
+    pastes = memo.pastes("Change")
     assert [(text, code.splitlines()[0].partition(" = ")[2]) for text, code in pastes] == [
         ("Run this on `primary` and `standby1`.", """'ANY 1 ("standby2", "standby3")';"""),
         (
@@ -523,7 +523,7 @@ def test_each_server_waits_for_the_standbys_outside_its_own_zone():
             """'ANY 1 ("primary", "standby1", "standby2", "standby3")';""",
         ),
     ]
-    assert "`application_name`" in memo["Configuration"]
+    assert "`application_name`" in memo["Change"]
     assert "survives the failure of zone a, which contains" in memo["Data loss (RPO)"]
     assert "Both standbys outside the primary's zone must be reachable" in memo["Failover"]
 
@@ -551,7 +551,7 @@ def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, def
     advised = advice_for(engine, ack="memory")
     assert any("--ack" in warning.cause for warning in document(advised, "").warnings)
     memo = memo_of(advised)
-    assert line in memo["Configuration"]
+    assert line in memo["Change"]
     (commands,) = memo.code("Measured with weaker durability")
     assert commands.splitlines() == [
         f"quorumeter sweep --engine {engine} --ack {default}",
@@ -571,7 +571,7 @@ def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
 
 def test_memo_says_which_settings_the_failovers_did_not_have():
     advised = advice_for("postgres", settings=["synchronous_standbys=FIRST"])
-    assert "= 'FIRST 1 (" in memo_of(advised)["Configuration"]
+    assert "= 'FIRST 1 (" in memo_of(advised)["Change"]
     assert "`wal_sender_timeout`" in memo_of(advised).results["New risk"]
     assert "FIRST" not in memo_of(advised)["Not tested"]
     advised.fault_settings.clear()
@@ -589,7 +589,7 @@ def test_memo_marks_a_p99_that_chance_explains(tmp_path):
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
     """The first k that leaves the leader's zone is chosen, although k=1 has lost nothing here."""
     advised = advice_for("kv", followers=3, zones="abc")
-    assert memo_of(advised).code("Configuration")[0] == "WRITE_QUORUM=2"
+    assert memo_of(advised).code("Change")[0] == "WRITE_QUORUM=2"
     assert "outside zone a" in memo_of(advised).results["Benefit"]
     assert advised.options[1].why == [
         "all copies of a write can be in zone a, so a failure of that zone can lose it"
@@ -652,7 +652,7 @@ def test_memo_claims_no_more_than_was_seen_or_follows():
 
 
 def test_engine_without_a_runbook_is_advised_from_its_manual():
-    assert memo_for("etcd").code("Configuration") == ["members: 3"]
+    assert memo_for("etcd").code("Change") == ["members: 3"]
 
 
 def test_derived_engine_keeps_its_own_manual_or_inherits_the_runbook():
@@ -679,7 +679,7 @@ def test_zones_that_only_chaos_names_count():
 def test_without_a_decision_there_is_no_setting():
     """The page names the run that is missing."""
     advised = advice(faults=3)
-    assert "Configuration" not in memo_of(advised).sections
+    assert "Change" not in memo_of(advised).sections
     assert "`quorumeter chaos" in render_markdown(document(advised, ""), has_charts=False)
 
 

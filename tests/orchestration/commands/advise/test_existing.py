@@ -269,11 +269,11 @@ def test_patroni_gets_its_own_setting_in_the_measured_mode(reports, answer, is_b
     setting = {"k": 1, "followers": ["s1"], "is_by_priority": is_by_priority}
     reports.sweep(row={"quorum_setting": setting})
     memo = answer().memo
-    applied = yaml.safe_load(*memo.code("Configuration"))
+    applied = yaml.safe_load(*memo.code("Change"))
     assert (applied["synchronous_mode"], applied["synchronous_mode_strict"]) == (mode, True)
     assert not any(word in "".join(memo.sections.values()) for word in ("ALTER SYSTEM", "ttl"))
     reports.sweep(manager="")
-    assert "ALTER SYSTEM" in answer().memo["Configuration"]
+    assert "ALTER SYSTEM" in answer().memo["Change"]
 
 
 def test_loss_at_the_recommended_k_is_never_hidden(reports, answer):
@@ -326,7 +326,7 @@ def test_local_sweep_stands_in_for_one_cluster_with_a_warning(reports, answer):
     _, advice, memo, skipped = answer()
     assert (advice["runs"], skipped) == ([sweep, newer], {older, larger})
     assert len(advice["warnings"]) == 1
-    assert "synchronous_mode" in memo["Configuration"]
+    assert "synchronous_mode" in memo["Change"]
 
 
 def test_best_cost_of_the_latest_cluster_is_used(reports, answer):

@@ -16,7 +16,7 @@ from tests.orchestration.engines.runbooks.stock import HOST, SECRET
 def test_memo_works_from_configuration_to_rollback(start_stock):
     servers = start_stock("mongodb")
     memo = memo_for("mongodb", ack="majority")
-    (options,) = memo.code("Configuration")
+    (options,) = memo.code("Change")
     hosts = ",".join(f"{HOST}:{servers.port(index)}" for index in range(3))
     url = f"mongodb://quorumeter:{SECRET}@{hosts}/?replicaSet=quorumeter&retryWrites=false"
 
@@ -30,7 +30,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
     first = primary()
     secondary, other_secondary = {0, 1, 2} - {first}
     with pymongo.MongoClient(f"{url}&{options}") as client:
-        ((instruction, call),) = memo.pastes("Verification")
+        ((instruction, call),) = memo.pastes("Verify")
         status = client.admin.command(
             json.loads(re.fullmatch(r"db\.adminCommand\((.*)\)", call)[1])
         )
@@ -57,7 +57,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
         client.shop.keys.insert_one({"_id": "later"})
         assert {key["_id"] for key in client.shop.keys.find()} >= {"one down", *range(50), "later"}
     with pymongo.MongoClient(url) as client:
-        assert '`w: "majority"`' in memo["Rollback"]
+        assert '`w: "majority"`' in memo["Undo"]
         assert client.admin.command("getDefaultRWConcern")["defaultWriteConcern"]["w"] == "majority"
 
 
@@ -66,7 +66,7 @@ def test_less_than_a_majority_is_never_recommended():
     assert advice.chosen == {"mongodb": 2}
     assert "less than a majority" in advice.options[1].why[0]
     memo = memo_of(advice)
-    assert memo.code("Configuration")[0].startswith("w=majority&")
+    assert memo.code("Change")[0].startswith("w=majority&")
     assert "continue with up to 2 of the 4 secondaries down" in memo["Downtime (RTO)"]
     assert [option.outcome.followers_may_fail for option in advice.options] == [2, 2, 2, 1, 0]
 

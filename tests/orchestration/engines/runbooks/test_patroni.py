@@ -27,7 +27,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, require_server, 
         (tmp_path / "memo.yml").write_text(*pasted)
         servers.patronictl("edit-config", "--apply", tmp_path / "memo.yml", "--force")
 
-    apply(memo.code("Configuration"))
+    apply(memo.code("Change"))
     servers.patronictl("restart", "quorumeter", "--force")
     wait_until(lambda: len(synchronous(servers, 0, memo)) == 2, "both standbys count", CYCLES_S)
     # Patroni promotes only a standby that it has recorded as synchronous.
@@ -52,10 +52,10 @@ def test_memo_works_from_configuration_to_rollback(start_stock, require_server, 
     servers.write(new, "alone")
 
     assert "If no standby is reachable, commits block" in strict.results["New risk"]
-    apply(strict.code("Configuration"))
+    apply(strict.code("Change"))
     wait_until(lambda: servers.sql(new, SETTINGS) != original, "strict mode is on", CYCLES_S)
     with blocked(servers.write, new, "strict"):
-        apply(strict.code("Rollback"))
+        apply(strict.code("Undo"))
     assert servers.sql(new, SETTINGS) == original
 
 
@@ -79,7 +79,7 @@ def test_memo_for_an_existing_cluster_makes_commits_wait(
         Path("memo.yml").write_text(*memo.code(heading))
         servers.patronictl("edit-config", "--apply", tmp_path / "memo.yml", "--force")
 
-    apply("Configuration")
+    apply("Change")
     wait_until(lambda: len(synchronous(servers, 0, memo)) == 2, "both standbys count", CYCLES_S)
     servers.shut_down(1)
     servers.write(0, "one standby")
@@ -87,12 +87,12 @@ def test_memo_for_an_existing_cluster_makes_commits_wait(
     wait_until(lambda: "*" in servers.sql(0, SETTINGS)[0][0], "Patroni has no standby", CYCLES_S)
     with blocked(servers.write, 0, "no standby"):
         assert servers.sql(0, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-        apply("Rollback")
+        apply("Undo")
 
 
 @pytest.mark.parametrize("mode", PATRONI.settings["synchronous_mode"])
 def test_every_mode_is_valid_yaml_with_a_value_that_patroni_knows(mode):
-    (code,) = memo_for("patroni", settings=[f"synchronous_mode={mode}"]).code("Configuration")
+    (code,) = memo_for("patroni", settings=[f"synchronous_mode={mode}"]).code("Change")
     assert yaml.safe_load(code) == {
         "synchronous_mode": "quorum" if "quorum" in mode else True,
         "synchronous_mode_strict": "strict" in mode,

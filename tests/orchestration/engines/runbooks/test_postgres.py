@@ -16,7 +16,7 @@ SETTINGS = "SHOW synchronous_standby_names; SHOW synchronous_commit;"
 
 def synchronous(servers, index, memo):
     """The names of the standbys that the verification shows as the memo expects them."""
-    ((instruction, query),) = memo.pastes("Verification")
+    ((instruction, query),) = memo.pastes("Verify")
     expected = re.search(r"`sync_state` = `(\w+)`", instruction)[1]
     return {name for name, _, state in servers.sql(index, query) if state == expected}
 
@@ -34,7 +34,7 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
     servers = start_stock("postgres")
     memo = memo_for("postgres", names=("db-2", "db-3"))
     original = servers.sql(0, SETTINGS)
-    (configuration,) = memo.code("Configuration")
+    (configuration,) = memo.code("Change")
     for index in range(3):
         servers.sql(index, configuration)
         servers.reboot(index)
@@ -71,7 +71,7 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
         servers.sql(new, unblock)
     servers.sql(new, configuration)
     wait_until(lambda: servers.sql(new, SETTINGS) != original, "the configuration is back")
-    (rollback,) = memo.code("Rollback")
+    (rollback,) = memo.code("Undo")
     with blocked(servers.write, new, "after the rollback"):
         servers.sql(new, rollback)
     assert servers.sql(new, SETTINGS) == original
@@ -81,7 +81,7 @@ def test_memo_with_zones_keeps_every_commit_when_the_primarys_zone_fails(start_s
     servers = start_stock("postgres")
     memo = memo_for("postgres", zones="ab")
     indexes = {"primary": 0, "standby1": 1, "standby2": 2}
-    for instruction, code in memo.pastes("Configuration"):
+    for instruction, code in memo.pastes("Change"):
         assert code.count("synchronous_standby_names") == 1
         renamed = re.sub(r'"(\w+)"', lambda name: f'"{servers.name_of(indexes[name[1]])}"', code)
         for name in re.findall(r"`(\w+)`", instruction):
@@ -106,7 +106,7 @@ def test_memo_with_zones_keeps_every_commit_when_the_primarys_zone_fails(start_s
 def test_any_name_is_quoted_so_that_the_server_accepts_it(start_stock):
     servers = start_stock("postgres", followers=0)
     names = ["15/main", "db2.example", "it's", 'a "b"', "first", "x\\y"]
-    (configuration,) = memo_for("postgres", followers=6, names=names).code("Configuration")
+    (configuration,) = memo_for("postgres", followers=6, names=names).code("Change")
     servers.sql(0, configuration)
     servers.reboot(0)
     assert listed_names(servers.sql(0, SETTINGS)[0][0]) == names
@@ -119,6 +119,6 @@ def test_quoted_names_are_read_back(names, k):
 
 
 def test_real_names_are_not_mixed_with_those_of_local_zones():
-    configuration = memo_for("postgres", names=("db-2", "db-3"), zones="ab")["Configuration"]
+    configuration = memo_for("postgres", names=("db-2", "db-3"), zones="ab")["Change"]
     assert "Replace each name" in configuration
     assert "db-2" not in configuration

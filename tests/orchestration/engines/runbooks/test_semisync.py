@@ -19,7 +19,7 @@ SETTINGS = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'semi_sync|sync_(bin
 
 def status(servers, index, memo):
     """What the verification shows: whether commits wait, and for how many replicas they can."""
-    (query,) = memo.code("Verification")
+    (query,) = memo.code("Verify")
     values = {name.rpartition("_")[2]: value for name, value in servers.sql(index, query)}
     return values["status"], int(values["clients"])
 
@@ -43,7 +43,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
     replicas = range(1, followers + 1)
     original = servers.sql(0, SETTINGS)
     files = [servers.option_file(index).read_text() for index in range(followers + 1)]
-    for_replicas, for_source = memo.code("Configuration")
+    for_replicas, for_source = memo.code("Change")
     for index in (*replicas, 0):
         servers.option_file(index).write_text(
             files[index] + (for_replicas if index else for_source)
@@ -86,7 +86,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
     with blocked(servers.write, new, "too few"):
         servers.sql(new, unblock)
 
-    assert "Remove the lines from `my.cnf` and restart" in memo["Rollback"]
+    assert "Remove the lines from `my.cnf` and restart" in memo["Undo"]
     servers.option_file(new).write_text(files[new])
     servers.reboot(new)
     assert servers.sql(new, SETTINGS) == original
@@ -103,7 +103,7 @@ def attach(servers, user="quorumeter"):
 )
 def test_attach_refuses_a_binary_log_filter(start_stock, engine, option):
     """Also for a user who has only the documented rights; on MariaDB these hide the filter."""
-    for_replicas, _ = memo_for(engine).code("Configuration")
+    for_replicas, _ = memo_for(engine).code("Change")
     servers = start_stock(engine, followers=1, options=[for_replicas])
     servers.sql(0, "DROP DATABASE quorumeter;")
     admit(servers, RIGHTS[engine], SECRET)

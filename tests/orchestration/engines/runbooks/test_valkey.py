@@ -30,8 +30,8 @@ def field(info, name):
 def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
     servers = start_stock(engine)
     memo = memo_for(engine, ack=ack)
-    *configuration, wait = memo.code("Configuration")
-    (verification,) = memo.code("Verification")
+    *configuration, wait = memo.code("Change")
+    (verification,) = memo.code("Verify")
     original = send(servers, 0, "CONFIG GET append*")
 
     def write(index, key):
@@ -71,7 +71,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
     wait_until(lambda: write(new, "later") == 1, "no replica acknowledges")
     assert servers.contents(servers.url(new)).keys() >= {"one-down", "acknowledged", "later"}
 
-    for script in memo.code("Rollback"):
+    for script in memo.code("Undo"):
         send(servers, new, script)
     servers.reboot(new)
     assert sorted(send(servers, new, "CONFIG GET append*")) == sorted(original)
@@ -81,7 +81,7 @@ def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(star
     servers = start_stock("valkey", followers=1)
     memo = memo_for("valkey", ack="memory", followers=1)
     assert "must not restart automatically" in memo["Data loss (RPO)"]
-    assert send(servers, 0, "\n".join(["SET key x", *memo.code("Configuration")])) == 1
+    assert send(servers, 0, "\n".join(["SET key x", *memo.code("Change")])) == 1
     servers.crash(0)
     servers.boot(0)
     wait_until(lambda: send(servers, 1, "GET key") is None, "the replica keeps the write")
