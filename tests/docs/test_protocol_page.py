@@ -94,7 +94,7 @@ def test_rules_name_tests_that_there_are():
 
 def test_rules_name_invariants_that_the_page_explains():
     """Those that the search holds a run to."""
-    explained = {row[0].split()[0] for row in table_after(PAGE, "Verify")}
+    explained = {row[0].split()[0] for row in table_after(PAGE, "Verification")}
     named = {name for rule in rules() for name in _INVARIANT.findall(rule.guarded_by)}
     assert named <= explained
 
