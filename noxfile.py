@@ -368,6 +368,14 @@ def browser(session: nox.Session) -> None:
 
 
 @nox.session
+def journeys(session: nox.Session) -> None:
+    """Follow the memo of `advise` on real clusters (about 4 minutes each; select with -k)."""
+    install(session, "dev")
+    install_servers(session)
+    run(session, "pytest", "--fail-on-skip", "tests/journeys", *session.posargs)
+
+
+@nox.session
 def compose(session: nox.Session) -> None:
     """Test the container images and the Compose file (needs Docker)."""
     install(session, "dev")

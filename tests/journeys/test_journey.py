@@ -1,0 +1,94 @@
+"""From an asynchronous cluster to a tested memo and back, in five commands."""
+
+import re
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.drill.drills import wait_for
+from tests.journeys.user import TRIGGER, User
+from tests.journeys.witness import median_latency_ms
+
+DEPLOYMENTS = sorted(path.stem for path in Path(__file__).with_name("deployments").glob("[!_]*.py"))
+# At this rate, a commit does not queue behind the previous one.
+SHORT_SWEEP = ("--rate", "15", "--trials", "3", "--duration", "5s")
+DRILL_RATE = 50
+MEASURED_LINES = {"Cost", "Benefit", "Downtime"}
+
+
+@pytest.fixture(params=DEPLOYMENTS)
+def deployment(request, tmp_path_factory, require_server, require_program):
+    module = import_module(f"tests.journeys.deployments.{request.param}")
+    with module.running(tmp_path_factory.mktemp("db"), require_server, require_program) as running:
+        yield running
+
+
+def test_journey(deployment, tmp_path):
+    user = User(deployment, tmp_path / "user")
+    original = deployment.state()
+
+    user.run("sweep", *deployment.sweep_options, *SHORT_SWEEP, "--yes")
+    assert deployment.state() == original
+    unprotected = user.drill(deployment.url, "--trigger", TRIGGER, exit_code=1)
+    first = user.advise()
+    check_statements(first.lines, deployment.before)
+    check_loss(first.lines["Benefit"], unprotected)
+    assert "no writes" not in first.lines["Benefit"]
+    check_downtime(first.lines["Downtime"], unprotected)
+
+    verification = first.memo.pastes("Verify")
+    assert not deployment.verify(verification)
+    original_ms = median_latency_ms(deployment)
+    deployment.apply(first.memo.pastes("Change"))
+    wait_for(lambda: deployment.verify(verification), "Verify to pass")
+    assert deployment.state() != original
+    added_ms = median_latency_ms(deployment) - original_ms
+    check_cost(first.lines["Cost"], added_ms)
+
+    protected = user.drill(*first.suggested_drill, exit_code=0)
+    assert (len(protected.downtimes_s), protected.lost_time_s) == (2, 0)
+    second = user.advise()
+    check_statements(second.lines, deployment.after)
+    check_cost(second.lines["Cost"], added_ms)
+    check_loss(second.lines["Benefit"], unprotected)
+    assert re.search("no writes in 2 failovers", second.lines["Benefit"])
+    check_downtime(second.lines["Downtime"], protected)
+    verification = second.memo.pastes("Verify")
+    wait_for(lambda: deployment.verify(verification), "Verify to pass after the failovers")
+
+    deployment.check_risk(second.memo)
+    deployment.apply(second.memo.pastes("Undo"))
+    wait_for(lambda: deployment.state() == original, f"the original state, {original}")
+    wait_for(lambda: not deployment.verify(verification), "Verify to fail again")
+
+
+def check_statements(lines, patterns):
+    assert lines.keys() == patterns.keys() | MEASURED_LINES, "every line must be checked"
+    for name, pattern in patterns.items():
+        assert re.search(pattern, lines[name]), lines[name]
+
+
+def figures(pattern, line):
+    match = re.search(pattern, line)
+    assert match, line
+    return [float(figure.replace(",", "")) for figure in match.groups() if figure]
+
+
+def check_cost(line, added_ms):
+    """The two measurements are minutes apart, on a machine whose load changes."""
+    assert figures(r"\+([\d.]+) ms", line) == [pytest.approx(added_ms, rel=0.5)]
+
+
+def check_loss(line, witnessed):
+    """The drill and the application write at different rates, but lose the same span of time."""
+    assert witnessed.lost_time_s > 0
+    (lost,) = figures(r"lost ([\d,]+) (?:acknowledged )?writes", line)
+    assert lost / DRILL_RATE == pytest.approx(witnessed.lost_time_s, rel=0.2, abs=0.6)
+
+
+def check_downtime(line, witnessed):
+    """The line's first figure or range is that of the newest drill."""
+    span_s = figures(r"(?:([\d.]+) to )?([\d.]+) s\b", line)
+    for end in (min, max):
+        assert end(span_s) == pytest.approx(end(witnessed.downtimes_s), rel=0.1, abs=1.0), line
