@@ -16,6 +16,7 @@ import click
 
 from orchestration.cli.command import Option
 from orchestration.config import limits, request
+from orchestration.config.application import parse_command
 from orchestration.config.custom_workload import parse_arguments, parse_host
 from orchestration.config.target import parse_target
 from orchestration.errors import UsageError, bad_value
@@ -173,6 +174,12 @@ host = Option(
     type=Parsed("URL", parse_host),
     help="Address of the application to which the locustfile sends its requests. Default: the "
     "host that Locust would use.",
+)
+app = Option(
+    "--app",
+    type=Parsed("COMMAND", parse_command),
+    help="Shell command that starts your application. It must connect to the database in "
+    "DATABASE_URL, and listen at --host.",
 )
 locust_options = Option(
     "--locust-options",

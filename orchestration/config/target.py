@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 
+from orchestration.config.application import command_has_password
 from orchestration.engines import registry
 from orchestration.engines.address import scheme_of
 from orchestration.engines.engine import Engine
@@ -33,14 +34,21 @@ def refuse_passwords(arguments: Sequence[str], flags: Collection[str] = ()) -> N
         option = next(
             (match[0] for match in named if match and match[0] not in flags), "An argument"
         )
-        # A label is free text, in which "pg:16@eu-west" is no login.
-        if has_password(argument) and (option != "--label" or "://" in argument):
+        if _reveals_password(option, argument):
             raise _password_error(option)
+
+
+def _reveals_password(option: str, argument: str) -> bool:
+    if option == "--app":
+        return command_has_password(argument)
+    # A label is free text, in which "pg:16@eu-west" is no login.
+    return has_password(argument) and (option != "--label" or "://" in argument)
 
 
 def _password_error(name: str) -> UsageError:
     advice = {
         **dict.fromkeys(("--host", "-H"), "let the workload read it from an environment variable"),
+        "--app": "refer to a variable in single quotes, as in 'DB_PASSWORD=$DATABASE_PASSWORD ...'",
         "--trigger": "let the command read it from the environment, or put the command in a script",
     }.get(
         name,

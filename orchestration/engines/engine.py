@@ -156,6 +156,8 @@ class Engine:
         fallback_s: how long the leader of a local cluster waits for missing followers before it
             acknowledges writes without them; None if it never does.
         has_row_locks: whether a write holds its row locks while it waits for followers.
+        app_variables: the environment variables that tell its own clients where to connect.
+            For ``--app``, each gets the value of the variable that it maps to, or is removed.
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
             values (empty if any is permitted); None if the engine's client checks them itself.
@@ -227,6 +229,7 @@ class Engine:
     largest_followers: int = 0
     fallback_s: float | None = None
     has_row_locks: bool = False
+    app_variables: Mapping[str, str | None] = field(default_factory=dict)
     has_sql: bool = False
     url_parameters: Mapping[str, tuple[str, ...]] | None = None
     priority_settings: frozenset[str] = frozenset()

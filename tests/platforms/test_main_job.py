@@ -22,6 +22,7 @@ TESTS = (
     "tests/kv_app/replication/test_send_queue.py",
     "tests/kv_app/replication/test_timer.py",
     "tests/orchestration/load/test_client.py",
+    "tests/orchestration/runner/test_application.py",
     "tests/orchestration/runs",
     "tests/orchestration/system",
     "tests/orchestration/test_shell.py",

@@ -91,6 +91,11 @@ MARIADB: Final = MysqlFamily(
     default_ack="fsync",
     fallback_s=5.0,
     has_row_locks=True,
+    app_variables={
+        "MYSQL_HOST": "DATABASE_HOST",
+        "MYSQL_TCP_PORT": "DATABASE_PORT",
+        "MYSQL_PWD": "DATABASE_PASSWORD",
+    },
     has_sql=True,
     manual=Manual(
         too_few=(

@@ -118,6 +118,14 @@ POSTGRES: Final = Postgres(
     default_ack="fsync",
     can_name_followers=True,
     has_row_locks=True,
+    app_variables={
+        "PGHOST": "DATABASE_HOST",
+        "PGPORT": "DATABASE_PORT",
+        "PGUSER": "DATABASE_USER",
+        "PGPASSWORD": "DATABASE_PASSWORD",
+        "PGDATABASE": "DATABASE_NAME",
+        **dict.fromkeys(("PGHOSTADDR", "PGSERVICE", "PGSSLMODE")),
+    },
     has_sql=True,
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(

@@ -36,6 +36,11 @@ def has_password(text: str) -> bool:
     return bool(_PASSWORD.search(unquote(plain.replace("%40", "_"))))
 
 
+def is_secret_name(name: str) -> bool:
+    """Whether a variable with this name probably holds a secret. PWD is the working directory."""
+    return name != "PWD" and bool(re.fullmatch(_SENSITIVE_NAME, name, re.IGNORECASE))
+
+
 def mask(text: str, passwords: Iterable[str]) -> str:
     """Longer passwords go first, because one can contain another."""
     for password in sorted(filter(None, passwords), key=len, reverse=True):

@@ -1,0 +1,228 @@
+"""Starts the user's application (``--app``) on a local database, and stops it again."""
+
+import os
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from pathlib import Path
+from typing import IO, Final, cast
+from urllib.parse import quote, unquote, urlsplit
+
+import httpx
+
+from orchestration.config.application import HTTP_PORTS, listening_address
+from orchestration.config.target import engines_of, known_passwords
+from orchestration.engines.address import scheme_of
+from orchestration.errors import QuorumeterError
+from orchestration.load.contract.passwords import is_secret_name, mask, mask_urls
+from orchestration.system import keeper, processes
+from orchestration.system.user_command import KEPT_BYTES
+from orchestration.text import exact
+
+START_TIMEOUT_S: Final = 120.0
+RESPONSE_TIMEOUT_S: Final = 5.0
+DRAIN_TIMEOUT_S: Final = 2.0
+POLL_S: Final = 0.1
+SHOWN_LINE_CHARACTERS: Final = 300
+# Shorter values of variables such as USE_AUTH would mask ordinary text.
+MIN_SECRET_CHARACTERS: Final = 8
+# A server, or a proxy in front of it, answers with these while the application starts.
+NOT_READY: Final = frozenset({502, 503, 504})
+
+
+class ApplicationError(QuorumeterError):
+    """The user's application cannot be tested."""
+
+
+class RunningApplication:
+    """The processes of the user's command, and the last `KEPT_BYTES` of their output."""
+
+    def __init__(
+        self, command: str, variables: Mapping[str, str], log_path: Path, folder: Path
+    ) -> None:
+        self._log_path = log_path
+        self._secrets = _secrets_in(variables)
+        self._output = bytearray()
+        self._keeper = processes.spawn(
+            [sys.executable, "-P", "-m", keeper.__name__, command],
+            variables,
+            log_path,
+            outlives=True,  # for as long as it needs to stop the application
+            has_pipes=True,
+            folder=folder,
+        )
+        self._reader = threading.Thread(target=self._read_output, daemon=True)
+        self._reader.start()
+
+    @property
+    def exit_code(self) -> int | None:
+        """None while the application runs. After a signal, it is 128 plus the signal's number."""
+        return self._keeper.poll()
+
+    def last_lines(self) -> str:
+        """Return the end of an error message, with the application's last lines."""
+        lines = self._printed().rstrip().splitlines()[-processes.TAIL_LINES :]
+        if not lines:
+            return "The application printed nothing."
+        heading = f"The application's output is in {self._log_path}, and ends with:"
+        return "\n  ".join([heading, *(line[:SHOWN_LINE_CHARACTERS] for line in lines)])
+
+    def unused_database_error(self) -> ApplicationError:
+        return ApplicationError(
+            "The run was stopped because the application did not connect to the database in "
+            "DATABASE_URL. If it uses another database, its startup and its first requests may "
+            "have changed data there. Pass the address under the name that the application reads, "
+            "as in --app 'MY_DATABASE=$DATABASE_URL COMMAND', and let the locustfile send requests "
+            f"that use the database. {self.last_lines()}"
+        )
+
+    def wait_until_ready(self, host: str, timeout_s: float) -> None:
+        deadline_s = time.monotonic() + timeout_s
+        while obstacle := _why_not_ready(host):
+            if self.exit_code is not None:
+                raise ApplicationError(
+                    f"The application exited with code {self.exit_code} before it responded at "
+                    f"{host}. Check that --app starts a server and keeps running. "
+                    f"{self.last_lines()}"
+                )
+            if time.monotonic() > deadline_s:
+                raise ApplicationError(
+                    f"The application was not ready at {host} within {exact(timeout_s)} s: "
+                    f"{obstacle}. Check that --host has the application's scheme and port. "
+                    f"{self.last_lines()}"
+                )
+            time.sleep(POLL_S)
+
+    def stop(self) -> None:
+        """Stop all of the application's processes, and append its output to the log."""
+        lifeline = cast("IO[bytes]", self._keeper.stdin)
+        if lifeline.closed:
+            return
+        lifeline.close()
+        self._keeper.wait()
+        with self._log_path.open("ab") as log:
+            log.write(self._printed().encode())
+
+    def _read_output(self) -> None:
+        with cast("IO[bytes]", self._keeper.stdout) as pipe:
+            while chunk := pipe.read(processes.TAIL_BYTES):
+                self._output += chunk
+                del self._output[:-KEPT_BYTES]
+
+    def _printed(self) -> str:
+        if self.exit_code is not None:
+            self._reader.join(DRAIN_TIMEOUT_S)
+        output = bytes(self._output)
+        if len(output) >= KEPT_BYTES:  # the first line may have been cut inside a secret
+            output = output.partition(b"\n")[2]
+        return mask_urls(mask(output.decode(errors="replace"), self._secrets))
+
+
+@contextmanager
+def running_application(
+    command: str,
+    *,
+    host: str,
+    database_url: str,
+    password: str,
+    log_path: Path,
+    held: Callable[[], AbstractContextManager[None]] = nullcontext,
+    folder: Path | None = None,
+    timeout_s: float = START_TIMEOUT_S,
+) -> Iterator[RunningApplication]:
+    """Run a shell command for the length of the block, which begins once ``host`` responds.
+
+    Args:
+        database_url: has a user, a host, a port and a database, but no password.
+        log_path: receives the output at the end, without secrets.
+        held: defers a stop signal.
+        folder: the command's working directory; None is the current one.
+
+    Raises:
+        ApplicationError: The address is in use, or the application exited or was not ready in time.
+    """
+    check_host_is_free(host)
+    variables = _environment(database_url, password)
+    log_path.parent.mkdir(parents=True, exist_ok=True)
+
+    def stop() -> None:
+        with held():
+            application.stop()
+
+    with ExitStack() as stack:
+        with held():
+            application = RunningApplication(command, variables, log_path, folder or Path.cwd())
+            stack.callback(stop)
+        application.wait_until_ready(host, timeout_s)
+        yield application
+
+
+def check_host_is_free(host: str) -> None:
+    """Refuse an address at which a program listens, since that program would receive the load."""
+    if _is_listening(host):
+        raise ApplicationError(
+            f"Another program already answers at {host}, and may be using a real database. Stop "
+            "it, or choose a free port in both --app and --host."
+        )
+
+
+def _is_listening(host: str) -> bool:
+    try:
+        socket.create_connection(listening_address(host), RESPONSE_TIMEOUT_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def _why_not_ready(host: str) -> str | None:
+    if not _is_listening(host):
+        return "nothing listens there"
+    if scheme_of(host) not in HTTP_PORTS:
+        return None
+    # Servers such as Gunicorn listen before they have loaded the application.
+    try:
+        with httpx.stream(
+            "GET",
+            host,
+            timeout=RESPONSE_TIMEOUT_S,
+            trust_env=False,
+            verify=False,  # noqa: S501 - a local server signs its own certificate
+        ) as response:
+            status = response.status_code
+    except (httpx.HTTPError, httpx.InvalidURL):
+        return "it accepts connections, but sends no HTTP response"
+    return f"it responds with status {status}" if status in NOT_READY else None
+
+
+def _environment(database_url: str, password: str) -> dict[str, str]:
+    parts = urlsplit(database_url)
+    variables = {
+        "PYTHONUNBUFFERED": "1",  # or the last lines would be missing from an error
+        **os.environ,
+        "DATABASE_URL": database_url.replace("@", f":{quote(password, safe='')}@", 1),
+        "DATABASE_HOST": str(parts.hostname),
+        "DATABASE_PORT": str(parts.port),
+        "DATABASE_USER": unquote(parts.username or ""),
+        "DATABASE_PASSWORD": password,
+        "DATABASE_NAME": unquote(parts.path.removeprefix("/")),
+    }
+    # With their inherited values, a migration could reach the user's real database.
+    for engine in engines_of(database_url):
+        for name, source in engine.app_variables.items():
+            if source is None:
+                variables.pop(name, None)
+            else:
+                variables[name] = variables[source]
+    return variables
+
+
+def _secrets_in(variables: Mapping[str, str]) -> list[str]:
+    others = [
+        value
+        for name, value in variables.items()
+        if is_secret_name(name) and len(value) >= MIN_SECRET_CHARACTERS
+    ]
+    return [*known_passwords(variables["DATABASE_PASSWORD"]), *others]

@@ -1,0 +1,162 @@
+"""The processes behind --app. These tests also run on Windows."""
+
+import json
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from orchestration.config.application import listening_address
+from orchestration.config.target import refuse_passwords
+from orchestration.engines.polling import wait_until
+from orchestration.errors import UsageError
+from orchestration.runner.application import ApplicationError, running_application
+from orchestration.system.network import HOST, free_ports
+from orchestration.system.user_command import KEPT_BYTES
+
+PASSWORD = "p@ss/of-the-test"
+DATABASE_URL = f"postgresql://owner@{HOST}:1/shop"
+SERVER = """
+import http.server, json, os, pathlib, signal, socketserver, sys
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+pathlib.Path("pid").write_text(str(os.getpid()))
+pathlib.Path("variables").write_text(json.dumps(dict(os.environ)))
+statuses = [503, 404]
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_error(statuses.pop(0))
+socketserver.TCPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+DAEMON = f"""
+import subprocess, sys
+subprocess.Popen(
+    [sys.executable, "-c", {SERVER!r}, sys.argv[1]],
+    start_new_session=True,
+    env={{}} if sys.platform == "linux" else None,
+)
+"""
+SERVERS = pytest.mark.parametrize("source", [SERVER, DAEMON], ids=["foreground", "daemon"])
+
+
+@pytest.fixture
+def options(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (port,) = free_ports(1)
+    return {
+        "command": f'"{sys.executable}" app.py {port}',
+        "host": f"http://{HOST}:{port}",
+        "database_url": DATABASE_URL,
+        "password": PASSWORD,
+    }
+
+
+def start(source, options, **more):
+    Path("app.py").write_text(source)
+    return running_application(**options, log_path=Path("app.log"), **more)
+
+
+def server():
+    return psutil.Process(int(Path("pid").read_text()))
+
+
+def is_gone():
+    with suppress(psutil.NoSuchProcess):
+        return server().status() == psutil.STATUS_ZOMBIE
+    return True
+
+
+def test_the_application_gets_our_database_and_no_inherited_one(options, monkeypatch):
+    for name in ("DATABASE_URL", "PGHOST", "PGHOSTADDR"):
+        monkeypatch.setenv(name, "inherited")
+    with start(SERVER, options):
+        variables = json.loads(Path("variables").read_text())
+    assert "inherited" not in variables.values()
+    assert variables["DATABASE_URL"] == f"postgresql://owner:p%40ss%2Fof-the-test@{HOST}:1/shop"
+    parts = [variables[f"DATABASE_{part}"] for part in ("HOST", "PORT", "USER", "PASSWORD", "NAME")]
+    assert parts == [HOST, "1", "owner", PASSWORD, "shop"]
+    assert "code 404" in Path("app.log").read_text(), "status 503 does not count as ready"
+
+
+@SERVERS
+def test_an_interrupt_leaves_no_process(options, source):
+    with suppress(KeyboardInterrupt), start(source, options) as application:
+        assert application.exit_code is None
+        assert not is_gone()
+        raise KeyboardInterrupt
+    assert is_gone()
+
+
+def test_no_process_is_left_if_the_tool_is_killed(options):
+    Path("app.py").write_text(DAEMON)
+    tool = f"""
+import os, pathlib
+from orchestration.runner.application import running_application
+with running_application(**{options!r}, log_path=pathlib.Path("app.log")):
+    os._exit(0)
+"""
+    subprocess.run([sys.executable, "-c", tool], check=True)
+    wait_until(is_gone, "the application still runs")
+
+
+@SERVERS
+def test_an_exit_is_noticed(options, source):
+    with start(source, options) as application:
+        server().kill()
+        wait_until(lambda: application.exit_code is not None, "the exit was not noticed")
+
+
+def test_a_failed_start_shows_the_last_lines_without_secrets(options, monkeypatch):
+    monkeypatch.setenv("MAIL_API_KEY", "key-of-the-test")
+    source = """
+import os
+print("noise\\n" * 500_000)
+print("no table", *map(os.getenv, ["DATABASE_URL", "DATABASE_PASSWORD", "MAIL_API_KEY"]))
+raise SystemExit(3)
+"""
+    with pytest.raises(ApplicationError, match="with code 3") as error, start(source, options):
+        pass
+    for text in (str(error.value), Path("app.log").read_text()):
+        assert text.rstrip().endswith(f"no table postgresql://owner:***@{HOST}:1/shop *** ***")
+    assert KEPT_BYTES / 2 < Path("app.log").stat().st_size <= KEPT_BYTES
+
+
+def test_an_application_that_never_listens_is_an_error(options):
+    sleeper = start("import time; time.sleep(3600)", options, timeout_s=0.5)
+    with pytest.raises(ApplicationError, match=r"within 0\.5 s: nothing listens"), sleeper:
+        pass
+
+
+def test_nothing_is_started_if_the_address_is_in_use(options):
+    with (
+        socket.create_server(listening_address(options["host"])),
+        pytest.raises(ApplicationError, match="already answers"),
+        start(SERVER, options),
+    ):
+        pass
+    assert not Path("app.log").exists()
+
+
+@pytest.mark.parametrize("host", ["", HOST, f"http://{HOST}:port", f"grpc://{HOST}"])
+def test_the_host_needs_a_port(host):
+    with pytest.raises(UsageError, match="--app requires --host"):
+        listening_address(host)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "DB_PASSWORD={} serve",
+        'serve --db-password="{}"',
+        'set "DB_PASSWORD={}" && serve',
+        "DB=postgres://$DATABASE_USER:{}@$DATABASE_HOST:$DATABASE_PORT/shop ADMIN=me@shop serve",
+    ],
+)
+def test_a_command_may_refer_to_a_password_but_not_contain_it(command):
+    for reference in ("$DATABASE_PASSWORD", "${DATABASE_PASSWORD}", "%DATABASE_PASSWORD%"):
+        refuse_passwords(["--app", command.format(reference)])
+    with pytest.raises(UsageError, match="--app contains a password"):
+        refuse_passwords(["--app", command.format("hunter2")])
