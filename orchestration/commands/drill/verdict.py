@@ -142,15 +142,24 @@ def _application_doubts(app: ApplicationResult) -> Iterator[str]:
         yield NOT_OBSERVED
 
 
+def interval_of(quantity: str, summary: DrillSummary) -> Interval:
+    """Return the bounds with which a requirement on this quantity is compared."""
+    measured = _measure(quantity, summary)
+    return measured.interval if measured else Interval(0.0)
+
+
+def _measure(quantity: str, summary: DrillSummary) -> _Measurement | None:
+    if quantity == "downtime":
+        return _downtime(summary)
+    if quantity in {"lost", "rpo"}:
+        return _loss(quantity, summary)
+    if quantity in {"app_downtime", "app_errors"}:
+        return _application(quantity, summary)
+    return _reads(quantity, summary.reader)
+
+
 def _test(requirement: Requirement, summary: DrillSummary) -> RequirementResult:
-    if requirement.quantity == "downtime":
-        measured = _downtime(summary)
-    elif requirement.quantity in {"lost", "rpo"}:
-        measured = _loss(requirement.quantity, summary)
-    elif requirement.quantity in {"app_downtime", "app_errors"}:
-        measured = _application(requirement.quantity, summary)
-    else:
-        measured = _reads(requirement.quantity, summary.reader)
+    measured = _measure(requirement.quantity, summary)
     if measured is None:
         return RequirementResult(text=requirement.text, quantity=requirement.quantity)
     value, interval = measured
