@@ -219,16 +219,21 @@ def warn_of_old_words(words: Mapping[str, str]) -> None:
         warn(renamed.warning(words))
 
 
+def given_options() -> dict[str, str]:
+    """Return the options on the current command line, by the name of their parameter."""
+    context = click.get_current_context()
+    return {
+        param.name: param.opts[0]
+        for param in context.command.params
+        if param.name and context.get_parameter_source(param.name) is ParameterSource.COMMANDLINE
+    }
+
+
 def refuse_beside_resume(allowed: Collection[str]) -> None:
     """Refuse options beside --resume that would change what is measured, even to their default."""
-    context = click.get_current_context()
-    conflicting = [
-        param.opts[0]
-        for param in context.command.params
-        if param.name not in allowed
-        and context.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
-        and (param.name != "label" or context.params["label"])  # scripts pass an empty one
-    ]
+    if not click.get_current_context().params.get("label"):  # scripts pass an empty one
+        allowed = {*allowed, "label"}
+    conflicting = [option for name, option in given_options().items() if name not in allowed]
     if conflicting:
         raise UsageError(
             f"--resume uses the settings of the original run. Omit {series(conflicting)}."

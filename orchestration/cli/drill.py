@@ -5,20 +5,27 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from orchestration.cli import cluster_options, options
-from orchestration.cli.command import Option, command, refuse_beside_resume
+from orchestration.cli.command import Option, command, given_options, refuse_beside_resume
 from orchestration.cli.options import Parsed
-from orchestration.config import limits
+from orchestration.config import limits, rehearsal
+from orchestration.config.cluster import parse_engine
 from orchestration.config.custom_workload import CustomRequest
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
 from orchestration.config.requirements import Requirement, parse_requirements
 from orchestration.config.target import engine_at, parse_probe_address
 from orchestration.config.thresholds import TIME, QuantityUnits
 from orchestration.errors import UsageError
+from orchestration.text import series
+
+if TYPE_CHECKING:
+    from orchestration.commands.rehearsal.records import RehearsalPlan
+    from orchestration.config.cluster import ClusterRequest
+    from orchestration.engines.spec import ClusterSpec
 
 _EXAMPLE: Final = "downtime<30s and lost=0"
 _TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})
@@ -31,6 +38,35 @@ _QUANTITIES: Final = {
     "rto": _TIME,
 }
 _ADDRESS: Final = Parsed("URL", parse_probe_address)
+_QUORUM: Final = cluster_options.quorum("Write quorum. Default: 1.")
+_OF_REHEARSAL: Final = (
+    options.app,
+    Option(
+        "--faults",
+        type=Parsed("LIST", rehearsal.parse_faults),
+        help="Faults to cause, separated by commas; see the list below. Default: all.",
+    ),
+    Option(
+        "--init",
+        "init_file",
+        type=options.FILE,
+        metavar="FILE",
+        help="SQL file that prepares each new database, before the application starts.",
+    ),
+    Option(
+        "--engine",
+        type=Parsed("NAME", parse_engine, choices=rehearsal.ENGINES),
+        help=f"Database: {series(rehearsal.ENGINES, 'or')}. Default: {rehearsal.ENGINES[0]}.",
+    ),
+    _QUORUM,
+    *cluster_options.layout(followers="k + 1, and at least 2", delay="0"),
+    *(
+        option
+        for option in cluster_options.cluster_group(_QUORUM)
+        if option.name in {"acks", "scenario", "settings"}
+    ),
+)
+_NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "password_file")
 
 
 def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
@@ -50,8 +86,8 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
         "quorumeter drill postgresql://app@db.staging.example/shop": (
             "Write until Ctrl-C, while you cause a failover."
         ),
-        'quorumeter drill "$URL" --trigger ./failover.sh -f locustfile.py': (
-            "Cause a failover with a script, and also measure your application."
+        'quorumeter drill --app "npm start" -f locustfile.py -H http://127.0.0.1:3000': (
+            "Rehearse your application through five faults, on a local cluster."
         ),
     },
     groups={
@@ -78,15 +114,14 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 "settle_s",
                 type=Parsed("TIME", limits.duration(1.0, 3_600.0).parse),
                 help="How long writes must succeed after the trigger before the database counts "
-                "as recovered. Default: 10s.",
+                "as recovered. Default: 10s, or 5s in a rehearsal.",
             ),
             Option(
                 "--timeout",
                 "timeout_s",
                 type=Parsed("TIME", limits.duration(1.0, 86_400.0).parse),
-                default="5m",
                 help="Longest wait for the trigger to exit, for an outage to begin, and for it to "
-                "end. Default: 5m.",
+                "end. Default: 5m. In a rehearsal, how long the application has to recover (30s).",
             ),
             Option(
                 "--duration",
@@ -149,6 +184,7 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
             ),
             options.locust_options,
         ),
+        "Rehearsal (without URL)": _OF_REHEARSAL,
         "Database": (
             cluster_options.password,
             Option("--yes", "is_confirmed", is_flag=True, help="Do not ask for confirmation."),
@@ -164,23 +200,24 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
             "app_errors": "Number of the application's requests that failed (with -f).",
             "stale": "Percentage of reads right after a write that missed it (with --reader).",
             "visible": "Time within which 99% of the writes were visible (with --reader).",
-        }
+        },
+        "Faults of a rehearsal": {str(name): text for name, text in rehearsal.MEANINGS.items()},
     },
 )
 @click.argument("url", type=_ADDRESS, required=False, metavar="URL")
+@cluster_options.with_cluster
 def drill(
     folder: Path | None,
     out: Path | None,
-    password_file: Path | None,
+    cluster: ClusterRequest,
     *,
     label: str,
-    is_confirmed: bool,
     is_dry_run: bool,
     is_json: bool,
     is_quiet: bool,
     **chosen: Any,
 ) -> int:
-    """Measure downtime and data loss of your own failover.
+    """Measure your own failover, or rehearse one locally.
 
     URL is the address that your application uses, such as a load balancer, a pooler or a list of
     hosts. The command writes to one table of its own while you or --trigger cause a failover. It
@@ -190,12 +227,16 @@ def drill(
     rpo permits that, and with 99 if another requirement was not met. It exits with code 2 if the
     result is inconclusive: no outage was seen, the trigger failed, --expect was not met, the
     database or the application was not seen to recover, or a requirement could not be decided.
+
+    Without URL, the command rehearses: it starts a local cluster and your application (--app), and
+    causes the faults itself. It exits with code 99 if the application does not recover from one.
     """
     import msgspec
 
     from orchestration.commands.drill import application
     from orchestration.commands.drill import command as drill_command
     from orchestration.commands.drill.records import DrillPlan
+    from orchestration.commands.rehearsal.command import rehearse
     from orchestration.runner.output import OutputOptions
 
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
@@ -203,15 +244,20 @@ def drill(
         refuse_beside_resume(
             {"folder", "url", "password_file", "is_confirmed", "is_json", "is_quiet"}
         )
-        return drill_command.resume(folder, output, password_file, chosen["url"])
+        return drill_command.resume(folder, output, cluster.password_file, chosen["url"])
     chosen["requirements"] = sum(chosen["requirements"], ())
+    _check_mode(chosen["url"], chosen["app"])
     _check(**chosen)
     custom = CustomRequest(
-        **{name: chosen.pop(name) for name in ("locustfile", "host", "locust_options")}
+        **{name: chosen.pop(name) for name in ("locustfile", "host", "locust_options", "init_file")}
     )
+    if chosen["url"] is None:
+        planned = _plan_rehearsal(cluster, custom, chosen)
+        return rehearse(*planned, out or DEFAULT_OUT, output, label=label, is_dry_run=is_dry_run)
     chosen |= {
         "times": chosen["times"] or int(bool(chosen["trigger"])),
         "settle_s": chosen["settle_s"] or 10.0,
+        "timeout_s": chosen["timeout_s"] or 300.0,
     }
     plan = DrillPlan(
         engine=engine_at(chosen["url"]).name,
@@ -220,17 +266,75 @@ def drill(
     )
     if custom.locustfile:
         plan = msgspec.structs.replace(plan, users=plan.users or LOCUST_USERS)
-        workload = application.read_workload(custom.locustfile, custom, plan)
+        cluster = replace(cluster, engine=plan.engine, attach_url=plan.url)
+        workload = application.read_workload(custom.locustfile, custom, cluster, plan.users)
         plan = msgspec.structs.replace(plan, workload=workload)
     return drill_command.drill(
         plan,
         out or DEFAULT_OUT,
         output,
-        password_file=password_file,
+        password_file=cluster.password_file,
         label=label,
-        is_confirmed=is_confirmed,
+        is_confirmed=cluster.is_confirmed,
         is_dry_run=is_dry_run,
     )
+
+
+def _plan_rehearsal(
+    cluster: ClusterRequest, custom: CustomRequest, chosen: dict[str, Any]
+) -> tuple[RehearsalPlan, ClusterSpec]:
+    from orchestration.commands.drill.application import read_workload
+    from orchestration.commands.rehearsal.records import RehearsalPlan
+    from orchestration.config.application import listening_address
+    from orchestration.runner.custom import with_digests
+
+    if custom.locustfile is None:
+        raise UsageError("--app requires -f with a locustfile that sends it requests.")
+    k = 1 if chosen["quorum"] is None else chosen["quorum"]
+    faults, users = chosen["faults"] or (*rehearsal.MEANINGS,), chosen["users"] or LOCUST_USERS
+    settle_s, timeout_s = chosen["settle_s"] or 5.0, chosen["timeout_s"] or 30.0
+    if timeout_s < settle_s:
+        raise UsageError(
+            "--timeout is shorter than --settle, so no recovery could be confirmed. Raise "
+            "--timeout, or lower --settle."
+        )
+    spec = rehearsal.choose_cluster(cluster_options.one_cluster(cluster), k, faults)
+    workload = read_workload(custom.locustfile, custom, replace(cluster, engine=spec.engine), users)
+    listening_address(workload.host)
+    plan = RehearsalPlan(
+        app=chosen["app"],
+        workload=with_digests(workload, custom.init_file),
+        k=k,
+        faults=faults,
+        users=users,
+        spawn_rate=chosen["spawn_rate"],
+        rate_per_s=chosen["rate_per_s"],
+        settle_s=settle_s,
+        timeout_s=timeout_s,
+        requirements=chosen["requirements"],
+    )
+    return plan, spec
+
+
+def _check_mode(url: str | None, app: str | None) -> None:
+    """Refuse to mix the options of a drill at a URL with those of a rehearsal."""
+    given = given_options()
+    if url is not None:
+        if misplaced := [given[option.name] for option in _OF_REHEARSAL if option.name in given]:
+            raise UsageError(
+                f"A drill at a URL starts no cluster or application. Omit {series(misplaced)}, or "
+                "omit the URL to rehearse on a local cluster."
+            )
+    elif app is None:
+        raise UsageError(
+            "The URL is missing. Pass the address that your application uses, such as "
+            "postgresql://USER@HOST/DATABASE. To rehearse on a local cluster instead, pass the "
+            "command that starts your application with --app."
+        )
+    elif misplaced := [given[name] for name in _NEED_URL if name in given]:
+        raise UsageError(
+            f"A rehearsal causes its own faults on a local cluster. Omit {series(misplaced)}."
+        )
 
 
 def _check(
@@ -240,21 +344,18 @@ def _check(
     requirements: tuple[Requirement, ...],
     **others: object,
 ) -> None:
-    if url is None:
-        raise UsageError(
-            "The URL is missing. Pass the address that your application uses, such as "
-            "postgresql://USER@HOST/DATABASE."
-        )
     if trigger is not None and not trigger.strip():
         raise UsageError("--trigger is empty. Pass the command that causes a failover.")
     if trigger and trigger.encode(errors="replace").decode() != trigger:
         raise UsageError("--trigger is not valid UTF-8 text. Put the command in a script.")
-    if not trigger and (others["times"] or others["settle_s"]):
+    if url and not trigger and (others["times"] or others["settle_s"]):
         raise UsageError("--times and --settle apply only to --trigger. Add it, or omit them.")
-    if reader_url and engine_at(reader_url).probe != engine_at(url).probe:
+    if url and reader_url and engine_at(reader_url).probe != engine_at(url).probe:
         raise UsageError("--reader must be an address of the same database as the URL.")
-    if not others["locustfile"] and any(
-        map(others.get, ("host", "users", "spawn_rate", "locust_options"))
+    if (
+        url
+        and not others["locustfile"]
+        and any(map(others.get, ("host", "users", "spawn_rate", "locust_options")))
     ):
         raise UsageError(
             "--host, --users, --spawn-rate and --locust-options apply only to -f. Add it, or omit "

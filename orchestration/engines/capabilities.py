@@ -119,6 +119,14 @@ class RunsScripts(Protocol):
 
 
 @runtime_checkable
+class HasWritableFollowers(Protocol):
+    """A local cluster whose followers accept the writes of its own user."""
+
+    def make_read_only(self, url: str) -> None:
+        """Make a follower reject the writes of new connections. It cannot be promoted afterward."""
+
+
+@runtime_checkable
 class WarnsOwner(Protocol):
     """An existing cluster, whose owner has to agree to a run."""
 

@@ -12,12 +12,20 @@ import gevent
 import msgspec
 import psutil
 
-from orchestration.load.client import NS_PER_MS, now_ns
-from orchestration.load.contract.request_log import FILE_NAME, Line, Response, Waiting, clock_ns
+from orchestration.load.client import NS_PER_MS, NS_PER_S, now_ns
+from orchestration.load.contract.request_log import (
+    FILE_NAME,
+    STEADY_DEMAND_FILE,
+    Line,
+    Response,
+    Waiting,
+    clock_ns,
+)
 from orchestration.load.observer import in_flight, request_name
+from orchestration.load.steady_demand import SteadyDemand
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sized
+    from collections.abc import Callable, Collection
     from pathlib import Path
 
 TICK_S = 0.25
@@ -35,13 +43,18 @@ class RequestLogger:
     def __init__(self, folder: Path, origin_ns: int, on_orphaned: Callable[[], None]) -> None:
         self._file = (folder / FILE_NAME).open("ab")
         self._origin_ns = origin_ns
-        self._users: Sized | None = None
+        self._users: Collection[Any] | None = None
         self._started_users = 0
+        self._demand_flag = folder / STEADY_DEMAND_FILE
+        self._demand: SteadyDemand | None = None
+        # The responses since all users were started, and that time.
+        self._responses = self._started_ns = 0
         gevent.spawn(self._tick, psutil.Process().parent(), on_orphaned)
 
-    def count_users(self, users: Sized, started: int) -> None:
+    def count_users(self, users: Collection[Any], started: int) -> None:
         """Logs from now on how many users run. Locust keeps the collection up to date."""
         self._users, self._started_users = users, started
+        self._responses, self._started_ns = 0, now_ns()
 
     def record(self, name: str, response_ms: float, error: str | None, response: object) -> None:
         """Records a request that the calling user has just finished."""
@@ -61,6 +74,7 @@ class RequestLogger:
             is_checked=response is not None and user not in in_flight,
         )
         self._write(line)
+        self._responses += 1
 
     def _tick(self, drill: psutil.Process | None, on_orphaned: Callable[[], None]) -> None:
         try:
@@ -77,10 +91,21 @@ class RequestLogger:
                     running = len(self._users)
                     stopped = max(self._started_users - running, 0)
                     self._write(Waiting(end_ns, since_ns, running, stopped))
+                    self._steer_demand(self._users)
                 self._file.flush()
                 gevent.sleep(TICK_S)
         finally:  # also if the disk is full
             on_orphaned()
+
+    def _steer_demand(self, users: Collection[Any]) -> None:
+        sent = self._responses + len(in_flight)
+        if self._demand_flag.exists():
+            if self._demand is None:
+                self._demand = SteadyDemand(sent * NS_PER_S / (now_ns() - self._started_ns), sent)
+            self._demand.keep_up(users, sent)
+        elif self._demand is not None:
+            self._demand.end()
+            self._demand = None
 
     def _write(self, line: Line) -> None:
         self._file.write(msgspec.json.encode(line) + b"\n")

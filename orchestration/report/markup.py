@@ -65,3 +65,8 @@ def _escape_line_breaks(text: str) -> str:
 def _has_padding(content: str) -> bool:
     """Whether CommonMark removes one space from each end of this content."""
     return content[0] == content[-1] == " " and bool(content.strip(" "))
+
+
+def plain(text: str) -> str:
+    """Return a document's text without its markup."""
+    return "".join(span.text for span in spans(text))

@@ -47,10 +47,15 @@ def read_workload(request: SweepRequest) -> CustomWorkload | None:
         custom = _read_scripts(request)
     else:
         custom = _read_locustfile(options.locustfile, request)
+    return with_digests(custom, options.init_file)
+
+
+def with_digests(custom: CustomWorkload, init_file: Path | None) -> CustomWorkload:
+    """Complete a workload with its SQL file, and with the digests of all its files."""
     custom = replace(custom, digest=_digest(custom.files, custom.file_kind))
-    if options.init_file is None:
+    if init_file is None:
         return custom
-    init = str(options.init_file.absolute())
+    init = str(init_file.absolute())
     return replace(custom, init=init, init_digest=_digest([init], INIT_SCRIPT))
 
 

@@ -18,7 +18,7 @@ from orchestration import shell
 from orchestration.input_files import RUN_DOCUMENT, read_bytes, read_json, read_lines
 from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
-from orchestration.runs.folder import DRILL, ESTIMATE, SATURATE, run_type_name, to_json
+from orchestration.runs.folder import DRILL, ESTIMATE, REHEARSAL, SATURATE, run_type_name, to_json
 from orchestration.runs.latest import LATEST_NAME
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
@@ -203,13 +203,15 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
         yield {
             "sentence": summary["headline" if "headline" in summary else "sentence"],
             "doubt": summary.get("doubt"),
-            **({} if kind == DRILL else _figures(summary)),  # a drill does not vary k
+            **({} if kind in {DRILL, REHEARSAL} else _figures(summary)),  # these have one k
         }
         if summary["verdict"] == "violated":
             is_expected = status == "complete" and _is_loss_expected(summary)
             yield {"verdict": "violated", "is_loss_expected": is_expected}
         elif status == "complete":
-            is_decided = summary.get("result") in {None, "passed"}
+            is_decided = (
+                summary.get("result") in {None, "passed"} or summary["verdict"] == "breached"
+            )
             yield {"verdict": summary["verdict" if is_decided else "result"]}
 
 

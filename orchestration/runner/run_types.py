@@ -26,7 +26,14 @@ if TYPE_CHECKING:
     from orchestration.errors import ExitCode
     from orchestration.report.document import Document
 
-RUN_TYPES = [folder.SWEEP, folder.SATURATE, folder.CHAOS, folder.DRILL, folder.ESTIMATE]
+RUN_TYPES = [
+    folder.SWEEP,
+    folder.SATURATE,
+    folder.CHAOS,
+    folder.DRILL,
+    folder.REHEARSAL,
+    folder.ESTIMATE,
+]
 Records = TypeVar("Records")
 Summary = TypeVar("Summary")
 

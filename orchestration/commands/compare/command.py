@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from orchestration.commands.compare import drills
+from orchestration.commands.compare import drills, rehearsals
 from orchestration.commands.compare.noise import (
     CALIBRATION_FOLDER,
     FILE_NAME,
@@ -28,7 +28,7 @@ from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
 from orchestration.report.settings import flattened
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.folder import DRILL, OUT_REMEDY, run_type_name, to_json
+from orchestration.runs.folder import DRILL, OUT_REMEDY, REHEARSAL, run_type_name, to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
 from orchestration.system.files import replace_file, suggesting
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
@@ -50,10 +50,12 @@ def compare(
     fails_on_regression: bool,
     is_json: bool,
 ) -> int:
-    if all(run_type_name(folder) == DRILL for folder in (base_dir, new_dir)):
+    run_type = run_type_name(base_dir)
+    if run_type in {DRILL, REHEARSAL} and run_type == run_type_name(new_dir):
         if noise_path:
             raise UsageError("--noise applies only to sweeps. For drills, use --margin.")
-        drill_comparison, page = drills.compare(base_dir, new_dir, margin_percent)
+        compare_drills = drills.compare if run_type == DRILL else rehearsals.compare
+        drill_comparison, page = compare_drills(base_dir, new_dir, margin_percent)
         content, status = to_json(drill_comparison), drill_comparison.exit_code
     else:
         base, new = read(base_dir), read(new_dir)

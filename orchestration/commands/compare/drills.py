@@ -18,6 +18,8 @@ from orchestration.commands.compare.report import NAME, RUN_COLOURS
 from orchestration.commands.drill import records, sentences
 from orchestration.commands.drill.results import summarise
 from orchestration.commands.drill.summary import DrillSummary
+from orchestration.engines.identity import Identity, Relation, identify
+from orchestration.engines.registry import find
 from orchestration.errors import ExitCode
 from orchestration.report import charts
 from orchestration.report.document import (
@@ -45,7 +47,7 @@ LABELS: Final = {
     "app_downtime_s": "application downtime",
     "app_errors": "failed requests",
 }
-_TONES: Final[dict[str, Tone]] = {"worse": "bad", "better": "good", "unclear": "doubtful"}
+TONES: Final[dict[str, Tone]] = {"worse": "bad", "better": "good", "unclear": "doubtful"}
 _METHOD: Final = (
     "A difference is large if it exceeds {margin}% between all outages of the two drills, or if "
     "only one drill has a count above zero. It is worse or better only if it also appears in so "
@@ -85,16 +87,21 @@ def compare(
         sentence=" ".join([*_failures(summaries), _headline(metrics)]),
         margin_percent=margin_percent,
         metrics=metrics,
-        differences=_differences(*(run.manifest for run in runs.values())),
+        differences=_differences(*runs.values()),
     )
     return comparison, _document(comparison, runs, summaries)
 
 
-def _differences(base: records.DrillManifest, new: records.DrillManifest) -> list[str]:
+def _identity(run: records.DrillRun) -> Identity:
+    plan, later = run.manifest.plan, (setting.revealed for setting in run.events(records.Setting))
+    return identify(find(plan.engine), plan.url, run.manifest.revealed, later)
+
+
+def _differences(base_run: records.DrillRun, new_run: records.DrillRun) -> list[str]:
     """What makes the numbers differ, apart from the change that the user is testing."""
-    ids = base.revealed.cluster_id, new.revealed.cluster_id
+    base, new = base_run.manifest, new_run.manifest
     differs = {
-        "cluster": ids[0] != ids[1] if all(ids) else base.plan.url != new.plan.url,
+        "cluster": _identity(base_run).relation_to(_identity(new_run)) is not Relation.SAME,
         "write rate": base.plan.rate_per_s != new.plan.rate_per_s,
         "trigger": base.plan.trigger != new.plan.trigger,
     }
@@ -175,8 +182,10 @@ def _document(
             warnings.append(
                 Caution(f"In {side}, {count(restarts, 'outage')} ended without a failover.")
             )
-    if comparison.differences:
-        warnings.append(Caution(f"The drills differ in their {series(comparison.differences)}."))
+    if differences := comparison.differences:
+        if _identity(runs["BASE"]).relation_to(_identity(runs["NEW"])) is Relation.UNKNOWN:
+            differences = ["address" if name == "cluster" else name for name in differences]
+        warnings.append(Caution(f"The drills differ in their {series(differences)}."))
     unclear = [metric for metric in metrics.values() if metric.verdict == "unclear"]
     if any(metric.observed != "similar" for metric in unclear):
         warnings.append(_too_few_outages(summaries))
@@ -202,7 +211,7 @@ def _document(
                 Column("BASE", [_text(name, metric.base) for name, metric in metrics.items()]),
                 Column("NEW", [_text(name, metric.new) for name, metric in metrics.items()]),
                 words(
-                    "verdict", [metric.verdict for metric in metrics.values()], tones=_TONES, rank=1
+                    "verdict", [metric.verdict for metric in metrics.values()], tones=TONES, rank=1
                 ),
             ],
             look="named",

@@ -1,7 +1,7 @@
 """The user's application during a drill: checks its locustfile, runs it, and follows its log."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +12,6 @@ from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.records import (
     APPLICATION_FOLDER,
     NS_PER_S,
-    DrillPlan,
     DrillRun,
 )
 from orchestration.commands.drill.recovery import Recovery
@@ -21,7 +20,13 @@ from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.load.contract.request_log import ORIGIN_VARIABLE, Line, Response, Waiting
+from orchestration.load.contract.request_log import (
+    ORIGIN_VARIABLE,
+    STEADY_DEMAND_FILE,
+    Line,
+    Response,
+    Waiting,
+)
 from orchestration.runner.custom import read_locustfile
 from orchestration.system import processes
 from orchestration.trials import locust
@@ -39,10 +44,11 @@ READ_EVERY_NS: Final = NS_PER_S // 2
 _decode: Final = msgspec.json.Decoder(Line).decode
 
 
-def read_workload(path: Path, options: CustomRequest, plan: DrillPlan) -> CustomWorkload:
+def read_workload(
+    path: Path, options: CustomRequest, cluster: ClusterRequest, users: int
+) -> CustomWorkload:
     """Check a locustfile, and show its users and their hosts."""
-    cluster = ClusterRequest(engine=plan.engine, attach_url=plan.url)
-    workload = read_locustfile(path, options, cluster, plan.users)
+    workload = read_locustfile(path, options, cluster, users)
     if workload.kind != "locust":
         raise UsageError(
             f"The users of {path} connect directly to the database, which the drill measures "
@@ -137,6 +143,22 @@ class Application:
                 not self._follow(until_ns).is_worth_waiting(),
             )
         return self._has_failed or self._is_settled
+
+    @property
+    def is_recovered(self) -> bool:
+        """Whether the requests that `is_settled` has read show a recovery."""
+        result = self._recovery.result() if self._recovery else None
+        return result is not None and result.is_recovered
+
+    @contextmanager
+    def steady_demand(self) -> Iterator[None]:
+        """Within the block, requests keep coming even if all users wait for a response."""
+        flag = self._folder / STEADY_DEMAND_FILE
+        flag.touch()
+        try:
+            yield
+        finally:
+            flag.unlink()
 
     def _follow(self, until_ns: int) -> Recovery:
         # The kinds of request can change until their sample is complete.

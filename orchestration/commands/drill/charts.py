@@ -21,7 +21,9 @@ _TIME_UNITS: Final = {"Hours": 3_600, "Minutes": 60, "Seconds": 1}
 REQUESTS_PER_STEP: Final = 8
 
 
-def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figure":
+def draw_timeline(
+    run: DrillRun, summary: DrillSummary, footnote: str, title: str = TIMELINE
+) -> "Figure":
     timeline, outages = summary.timeline, summary.outages
     unit = next((name for name, s in _TIME_UNITS.items() if summary.duration_s >= 5 * s), "Seconds")
     unit_s = _TIME_UNITS[unit]
@@ -32,7 +34,7 @@ def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figur
 
     with charts.style():
         subtitle = f"The drill began at {run.manifest.began_at:%Y-%m-%d %H:%M:%S %z}."
-        figure = charts.new_figure(TIMELINE, subtitle, footnote, charts.MAIN_SIZE_INCHES)
+        figure = charts.new_figure(title, subtitle, footnote, charts.MAIN_SIZE_INCHES)
         app = summary.application
         axes = figure.add_axes((0.12, 0.48, 0.85, 0.24) if app else (0.12, 0.2, 0.85, 0.52))
         # With this transform, y is a fraction of the plot's height.

@@ -56,7 +56,7 @@ class Monitor:
         self._said: set[object] = set()
         self._window_start = 0.0, 0  # a time, and the number of acknowledged writes then
         self._lost: int | None = None
-        self._application: Application | None = None
+        self.application: Application | None = None
         # When the wait for the application ends. It is not renewed until the application recovers.
         self._patience_ns: int | None = None
 
@@ -70,8 +70,8 @@ class Monitor:
             stack.callback(self._writers.stop)
             self._tracker = self._writers.tracker
             if self._plan.workload:
-                self._application = Application(self._run, self._origin_ns, self._tracker.outages)
-                stack.callback(self._application.stop)
+                self.application = Application(self._run, self._origin_ns, self._tracker.outages)
+                stack.callback(self.application.stop)
             # `is_terminal` is also true for a log file in CI with FORCE_COLOR.
             if self._console.is_terminal and self._console.file.isatty():
                 view = Live(
@@ -89,6 +89,11 @@ class Monitor:
 
     def now_ns(self) -> int:
         return clock_ns() - self._origin_ns
+
+    @property
+    def known_until_ns(self) -> int:
+        """No outage that is yet to be found can affect a request that ended before this time."""
+        return self._tracker.last_ack_ns - LEAD_NS
 
     def say(self, text: str) -> None:
         self._console.print(f"{self._clock_time(self.now_ns())}  {text}", soft_wrap=True)
@@ -112,24 +117,24 @@ class Monitor:
                 f"Waiting up to {math.ceil(left_s)} s for writes to resume, to measure the whole "
                 "outage. Press Ctrl-C to stop waiting."
             )
-        if self.wait(self._has_recovered, left_s):
+        if self.wait(self.has_recovered, left_s):
             self._wait_for_application(" Press Ctrl-C to stop waiting.")
 
     def warm_up(self) -> None:
         """Wait until the application's usual behavior is known, if there is an application."""
-        if self._application:
+        if self.application:
             self.say(f"Starting {count(self._plan.users, 'user')} of the application.")
             problem = "The application did not respond"
-            self._expect(self._application.is_ready, problem, self._application.longest_warm_up_s)
+            self._expect(self.application.is_ready, problem, self.application.longest_warm_up_s)
 
     def _wait_for_application(self, hint: str = "") -> None:
         """An application that does not recover in time is a result, and no error."""
         is_caused = self._plan.expect == "no-failover" and self._run.trigger_ns() is not None
-        if not (application := self._application) or not (self._tracker.outages or is_caused):
+        if not (application := self.application) or not (self._tracker.outages or is_caused):
             return
 
         def is_settled() -> bool:
-            return application.is_settled(self._tracker.last_ack_ns - LEAD_NS)
+            return application.is_settled(self.known_until_ns)
 
         self._patience_ns = self._patience_ns or self.now_ns() + round(
             self._plan.timeout_s * NS_PER_S
@@ -224,7 +229,7 @@ class Monitor:
         outages = self._tracker.outages  # it only grows
         return outages[-1].end_ns if outages else 0
 
-    def _has_recovered(self) -> bool:
+    def has_recovered(self) -> bool:
         """Unlike `steady_s`, this does not wait for the end of a split brain."""
         if self._writers.is_down:
             return False
@@ -239,14 +244,14 @@ class Monitor:
     def _follow(self) -> None:
         if crash := self._writers.crash or (self._reader and self._reader.crash):
             raise crash
-        if self._application:
-            self._application.check_running()
+        if self.application:
+            self.application.check_running()
         outages = self._writers.outages
         if sum(len(outage.gaps) for outage in outages) > MAX_OUTAGES:
             raise QuorumeterError(f"The drill stopped at its limit of {MAX_OUTAGES:,} outages.")
         if (is_down := self._writers.is_down) and not self._has_said_down:
             self.say(f"Writes are failing: {self._symptom()}.")
-        self._has_said_down = is_down or (self._has_said_down and not self._has_recovered())
+        self._has_said_down = is_down or (self._has_said_down and not self.has_recovered())
         self._watch_rate()
         if self._check and self._check.done():
             self._collect(self._check)

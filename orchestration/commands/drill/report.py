@@ -46,7 +46,7 @@ from orchestration.runs.folder import to_json
 from orchestration.text import ABSENT, count, exact, seconds, series, share
 
 MAX_ROWS: Final = 20
-_STATUSES: Final[dict[str, tuple[str, Tone]]] = {
+STATUSES: Final[dict[str, tuple[str, Tone]]] = {
     "valid": ("valid", "good"),
     "violated": ("data loss", "bad"),
     "breached": ("breached", "bad"),
@@ -68,7 +68,7 @@ _METHOD: Final = (
         "assume independent failovers."
     ),
 )
-_FAULTS: Final[dict[str, "junit.Fault"]] = {
+JUNIT_FAULTS: Final[dict[str, "junit.Fault"]] = {
     "violated": "failure",
     "breached": "failure",
     "unknown": "error",
@@ -92,7 +92,7 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
     doubt = Caution(literal(f"The evidence is incomplete, because {series(summary.doubts)}."))
     return Document(
         name=summary.run,
-        judgements=[Judgement("Verdict", *_STATUSES[verdict])],
+        judgements=[Judgement("Verdict", *STATUSES[verdict])],
         sentence=sentences.headline(summary),
         results=[*_results(manifest, summary), *_circumstances(manifest, summary)],
         chart=chart,
@@ -209,11 +209,11 @@ def _problems(run: DrillRun, summary: DrillSummary) -> list[Block]:
 
 def _main_table(summary: DrillSummary) -> Table | None:
     if summary.application and summary.has_fault:
-        return _requests(summary.application.kinds)
+        return request_table(summary.application.kinds)
     return _worst_outages(summary) if summary.outages[1:] else None
 
 
-def _requests(requests: Sequence[RequestResult]) -> Table:
+def request_table(requests: Sequence[RequestResult]) -> Table:
     shown = requests[:MAX_ROWS]
     untils_s = [request.errors_until_s for request in shown]
     return Table(
@@ -363,7 +363,7 @@ def files(run: DrillRun, summary: DrillSummary) -> dict[str, bytes]:
         "drill",
         "conclusive, and without unexpected data loss",
         time_s=summary.duration_s,
-        fault=_FAULTS.get(verdict),
+        fault=JUNIT_FAULTS.get(verdict),
         kind=verdict,
         details=conclude(summary)[1] if is_violated else series(summary.doubts),
         text=summary.sentence,
@@ -372,7 +372,7 @@ def files(run: DrillRun, summary: DrillSummary) -> dict[str, bytes]:
         junit.Case(
             "requirements",
             test.text,
-            fault=_FAULTS.get(test.result),
+            fault=JUNIT_FAULTS.get(test.result),
             kind=test.result,
             details=(
                 "not measured"

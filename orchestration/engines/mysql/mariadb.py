@@ -53,6 +53,12 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
             "rpl-semi-sync-slave-kill-conn-timeout": 1,
         }
 
+    def make_read_only(self, url: str) -> None:
+        self._ask(url, "SET GLOBAL read_only = ON")
+        # MariaDB has no super_read_only. Before version 10.11, SUPER also overrides read_only.
+        self._ask(url, "SET sql_log_bin = 0")
+        self._ask(url, "REVOKE READ_ONLY ADMIN, SUPER ON *.* FROM CURRENT_USER")
+
     def _make_database(self) -> None:
         words = {"datadir": self.home / EMPTY, "auth-root-authentication-method": "normal"}
         self.run(

@@ -83,6 +83,9 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
             "secure-file-priv": "NULL",
         }
 
+    def make_read_only(self, url: str) -> None:
+        self._ask(url, "SET GLOBAL super_read_only = ON")
+
     def _make_database(self) -> None:
         folder = self.home / EMPTY
         small = (

@@ -127,6 +127,8 @@ POSTGRES: Final = Postgres(
         **dict.fromkeys(("PGHOSTADDR", "PGSERVICE", "PGSSLMODE")),
     },
     has_sql=True,
+    read_only_error="error 25006",
+    dead_host_settings="`tcp_user_timeout` and keepalives, or the driver's own timeouts",
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
         too_few="commits block, unless a manager such as Patroni lowers k",

@@ -9,6 +9,8 @@ import msgspec
 # With this variable, Locust logs each request. It has the time of `clock_ns` that counts as zero.
 ORIGIN_VARIABLE: Final = "QUORUMETER_LOG_ORIGIN_NS"
 FILE_NAME: Final = "requests.jsonl"
+# While this file exists beside the log, Locust makes up for the requests of users that wait.
+STEADY_DEMAND_FILE: Final = "steady-demand"
 # An exception in a task is recorded as a failed request of this name.
 TASK_EXCEPTIONS: Final = "(task exceptions)"
 

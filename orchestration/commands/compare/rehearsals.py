@@ -1,0 +1,167 @@
+"""Compares two rehearsals, fault by fault.
+
+A failure to recover need not repeat to count. A downtime was measured only once, so a large
+difference in it is unclear, as in `drill_results`.
+"""
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from orchestration.commands.compare.drill_results import Margin, Verdict
+from orchestration.commands.compare.drills import DEFAULT_MARGIN_PERCENT, TONES
+from orchestration.commands.compare.report import NAME
+from orchestration.commands.rehearsal import records, results, sentences
+from orchestration.commands.rehearsal.summary import FaultResult, Outcome, RehearsalSummary
+from orchestration.config.rehearsal import MEANINGS, Fault
+from orchestration.errors import ExitCode
+from orchestration.report.document import Caution, Document, Result, Table, words
+from orchestration.report.markup import literal
+from orchestration.text import count, series
+
+# A client repeats an unanswered connection request only after 1 or 2 s.
+RESOLUTION_S: Final = 2.0
+
+
+class FaultComparison(msgspec.Struct, frozen=True, kw_only=True):
+    fault: Fault
+    base: Outcome
+    new: Outcome
+    verdict: Verdict
+
+
+class RehearsalComparison(msgspec.Struct, frozen=True, kw_only=True):
+    schema: int = 1
+    kind: str = "rehearsal"
+    base: str
+    new: str
+    sentence: str
+    margin_percent: float
+    faults: list[FaultComparison]
+    differences: list[str]
+
+    @property
+    def exit_code(self) -> ExitCode:
+        verdicts = {fault.verdict for fault in self.faults}
+        if "worse" in verdicts:
+            return ExitCode.BREACHED
+        return ExitCode.UNKNOWN if verdicts & {"unclear", "unknown"} else ExitCode.OK
+
+
+def compare(
+    base_dir: Path, new_dir: Path, margin_percent: float | None
+) -> tuple[RehearsalComparison, Document]:
+    runs = {"BASE": records.read(base_dir), "NEW": records.read(new_dir)}
+    base, new = map(results.summarise, runs.values())
+    margin_percent = DEFAULT_MARGIN_PERCENT if margin_percent is None else margin_percent
+    pairs = [
+        (_result(base, fault), _result(new, fault))
+        for fault in MEANINGS
+        if base.of(fault) or new.of(fault)
+    ]
+    faults = [
+        FaultComparison(
+            fault=before.fault,
+            base=before.outcome,
+            new=after.outcome,
+            verdict=judge(before, after, Margin(margin_percent, RESOLUTION_S)),
+        )
+        for before, after in pairs
+    ]
+    comparison = RehearsalComparison(
+        base=base.run,
+        new=new.run,
+        sentence=_headline(faults, new),
+        margin_percent=margin_percent,
+        faults=faults,
+        differences=_differences(runs["BASE"].manifest, runs["NEW"].manifest),
+    )
+    warning = Caution(f"The rehearsals differ in their {series(comparison.differences)}.")
+    return comparison, Document(
+        name=NAME,
+        sentence=comparison.sentence,
+        results=[
+            Result(side, literal(run.manifest.label or run.manifest.run))
+            for side, run in runs.items()
+        ],
+        table=Table(
+            look="words",
+            columns=[
+                words("fault", [fault.fault for fault in faults], is_key=True),
+                words("down in BASE", [_text(before) for before, _ in pairs]),
+                words("down in NEW", [_text(after) for _, after in pairs]),
+                words("verdict", [fault.verdict for fault in faults], tones=TONES),
+            ],
+        ),
+        warnings=[warning] if comparison.differences else [],
+        footnote=f"BASE: {base.run}\nNEW: {new.run}",
+    )
+
+
+def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
+    if _has_new_failure(new, base):
+        return "worse"
+    if base.is_undecided or new.is_undecided:
+        return "unknown"
+    if _is_slower(new, base, margin) or (base.reads, new.reads) == ("continued", "unknown"):
+        return "unclear"
+    return "better" if _has_new_failure(base, new) else "similar"
+
+
+def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
+    if result.lost and not other.lost:
+        return other.outcome != "not-tested"
+    if other.outcome != "recovered":
+        return False
+    return result.has_failed or (result.reads == "stopped" and other.reads in {None, "continued"})
+
+
+def _is_slower(new: FaultResult, base: FaultResult, margin: Margin) -> bool:
+    if base.app_downtime_s is None or new.app_downtime_s is None:
+        return False
+    return new.app_downtime_s > margin.above(base.app_downtime_s)
+
+
+def _result(summary: RehearsalSummary, fault: Fault) -> FaultResult:
+    return summary.of(fault) or FaultResult(fault=fault, outcome="not-tested")
+
+
+def _text(result: FaultResult) -> str:
+    text = sentences.application_downtime(result)
+    if result.outcome == "not-recovered":
+        text = "did not recover"
+    return f"{text}; {count(result.lost, 'write')} lost" if result.lost else text
+
+
+def _headline(faults: list[FaultComparison], new: RehearsalSummary) -> str:
+    openings = {
+        "worse": "NEW is worse in",
+        "better": "NEW is better in",
+        "unclear": "NEW may be worse in",
+        "unknown": "The rehearsals cannot be compared in",
+    }
+    parts = [
+        f"{opening} {series(names)}."
+        for verdict, opening in openings.items()
+        if (names := [fault.fault for fault in faults if fault.verdict == verdict])
+    ]
+    if not parts:
+        parts.append("NEW is no worse than BASE in any fault.")
+    if failed := [fault.fault for fault in new.faults if fault.has_failed]:
+        parts.append(f"In NEW, the application did not recover from {series(failed)}.")
+    return " ".join(parts)
+
+
+def _differences(base: records.RehearsalManifest, new: records.RehearsalManifest) -> list[str]:
+    """What makes the results differ, apart from the application."""
+    differs = {
+        "k": base.plan.k != new.plan.k,
+        "locustfile": base.plan.workload.digest != new.plan.workload.digest,
+        "number of users": base.plan.users != new.plan.users,
+        "timeout": base.plan.timeout_s != new.plan.timeout_s,
+    }
+    return [
+        *(difference.field for difference in base.clusters[0].differences(new.clusters[0])),
+        *(name for name, is_different in differs.items() if is_different),
+    ]

@@ -1,0 +1,179 @@
+"""The stable address of a rehearsal: a TCP proxy that can change its server, or go silent.
+
+Unlike the relay between servers, it keeps connections open when it is redirected. One thread moves
+all data, so that nothing can slip through after a connection has gone silent.
+"""
+
+import asyncio
+import socket
+import struct
+import threading
+from collections.abc import Coroutine
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from typing import Final, Self, TypeVar
+
+from orchestration.system import silence
+from orchestration.system.network import HOST
+
+CHUNK_BYTES: Final = 64 * 1024
+# More than a local server accepts.
+MAX_CONNECTIONS: Final = 400
+# Longer than a delayed acknowledgment. We would otherwise resend data, which is a sign of life.
+DRAIN_S: Final = 0.25
+REAP_EVERY_S: Final = 0.5
+_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True, eq=False)
+class _Connection:
+    client: asyncio.StreamWriter
+    server_port: int | None
+    is_silent: bool
+
+    @property
+    def client_port(self) -> int:
+        return int(self.client.get_extra_info("peername")[1])
+
+
+class StableAddress:
+    """Listens at `port` while it is entered.
+
+    Attributes:
+        accepted: how many connections clients have opened.
+        received_bytes: how much they have sent.
+    """
+
+    def __init__(self, server_port: int) -> None:
+        self.accepted = self.received_bytes = 0
+        self._server_port: int | None = server_port
+        self._is_silent = False
+        self._connections: set[_Connection] = set()
+        self._listener = socket.create_server((HOST, 0))
+        self.port: int = self._listener.getsockname()[1]
+        self._loop = asyncio.SelectorEventLoop()
+        self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        self._server = self._call(
+            asyncio.start_server(self._accept, sock=self._listener, backlog=MAX_CONNECTIONS)
+        )
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._call(self._close())
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+
+    def lead_to(self, server_port: int | None) -> None:
+        """Send new connections to this server. With None, close them, as a load balancer does."""
+        self._call(self._lead_to(server_port))
+
+    def go_silent(self) -> None:
+        """Never respond on the open connections again, nor to new ones until `lead_to`."""
+        self._call(self._go_silent())
+
+    def open_connections(self) -> int:
+        return len(self._call(self._open()))
+
+    def stranded_connections(self) -> int:
+        """Return how many connections clients keep open to a former server."""
+        return sum(
+            connection.is_silent or connection.server_port != self._server_port
+            for connection in self._call(self._open())
+        )
+
+    def _call(self, work: Coroutine[None, None, T]) -> T:
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+
+    # --- in the proxy's thread ------------------------------------------------------------------
+
+    def _start(self, work: Coroutine[None, None, None]) -> None:
+        self._tasks.add(task := self._loop.create_task(work))
+        task.add_done_callback(self._tasks.discard)
+
+    def _accept(self, reader: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        self.accepted += 1
+        if len(self._connections) >= MAX_CONNECTIONS or not client.get_extra_info("peername"):
+            client.close()
+            return
+        # asyncio sets this only for sockets that it has created.
+        with suppress(OSError):
+            client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._connections.add(connection := _Connection(client, self._server_port, self._is_silent))
+        self._start(self._serve(connection, reader))
+
+    async def _serve(self, connection: _Connection, requests: asyncio.StreamReader) -> None:
+        if connection.server_port is not None:
+            with suppress(OSError):
+                responses, server = await asyncio.open_connection(HOST, connection.server_port)
+                self._start(self._forward_requests(connection, requests, server))
+                while (data := await responses.read(CHUNK_BYTES)) and not connection.is_silent:
+                    connection.client.write(data)
+                    await connection.client.drain()
+        if not connection.is_silent:
+            self._connections.discard(connection)
+            connection.client.close()
+
+    async def _forward_requests(
+        self, connection: _Connection, requests: asyncio.StreamReader, server: asyncio.StreamWriter
+    ) -> None:
+        with suppress(OSError), closing(server):
+            while (data := await requests.read(CHUNK_BYTES)) and not connection.is_silent:
+                self.received_bytes += len(data)
+                server.write(data)
+                await server.drain()
+
+    async def _lead_to(self, server_port: int | None) -> None:
+        if self._is_silent:
+            silence.set_silent(self._listener, is_on=False)
+        self._server_port, self._is_silent = server_port, False
+
+    async def _go_silent(self) -> None:
+        self._server_port, self._is_silent = None, True
+        silence.set_silent(self._listener, is_on=True)
+        for connection in self._connections:
+            connection.is_silent = True
+        await asyncio.sleep(DRAIN_S)
+        for connection in self._connections:
+            with suppress(OSError):  # its client has just reset it
+                sock = connection.client.get_extra_info("socket")
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+                silence.set_silent(sock, is_on=True)
+        self._start(self._reap())
+
+    async def _reap(self) -> None:
+        """Remove silent sockets without a client, which would drop a new client of that port."""
+        missed_before: set[_Connection] = set()
+        while silent := {connection for connection in self._connections if connection.is_silent}:
+            clients = await asyncio.to_thread(silence.clients_of, self.port)
+            missed = {connection for connection in silent if connection.client_port not in clients}
+            for connection in missed & missed_before:  # one reading can skip a socket
+                self._connections.discard(connection)
+                connection.client.transport.abort()
+            missed_before = missed
+            await asyncio.sleep(REAP_EVERY_S)
+
+    async def _open(self) -> list[_Connection]:
+        clients = {}
+        if any(connection.is_silent for connection in self._connections):
+            clients = await asyncio.to_thread(silence.clients_of, self.port)
+        return [
+            connection
+            for connection in self._connections
+            if not connection.is_silent or clients.get(connection.client_port)
+        ]
+
+    async def _close(self) -> None:
+        self._server.close()
+        for connection in self._connections:
+            connection.client.transport.abort()
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -1,0 +1,206 @@
+"""Runs a rehearsal. Each fault gets a new cluster and application, so none affects the next."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, TypeVar, cast
+
+import msgspec
+from rich.console import Console
+
+from orchestration.commands.drill import cleanup, table
+from orchestration.commands.drill.command import new_table_name
+from orchestration.commands.drill.monitor import Monitor
+from orchestration.commands.drill.records import DrillManifest, DrillPlan, DrillRun
+from orchestration.commands.rehearsal import records, results, sentences
+from orchestration.commands.rehearsal.address import StableAddress
+from orchestration.commands.rehearsal.faults import Deployment, port_of
+from orchestration.commands.rehearsal.records import APP_LOG, FAULT_FILE, FaultRecord, RehearsalPlan
+from orchestration.commands.rehearsal.watch import Watch
+from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.lifecycle import for_failovers, open_cluster
+from orchestration.engines.probe import Probe, probe_class
+from orchestration.engines.registry import find
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import ExitCode
+from orchestration.report.markup import plain
+from orchestration.runner.application import check_host_is_free, running_application
+from orchestration.runner.clusters import password_of
+from orchestration.runner.index import write_index
+from orchestration.runner.lifecycle import ActiveRun, now
+from orchestration.runner.output import OutputOptions, print_plan
+from orchestration.runs.folder import REHEARSAL, RunFolder, to_json
+from orchestration.system import silence
+from orchestration.system.files import replace_file
+from orchestration.system.interrupt import SignalGuard
+from orchestration.system.terminal import make_console, print_problem
+from orchestration.text import count, exact, series
+
+if TYPE_CHECKING:
+    from orchestration.commands.drill.application import Application
+    from orchestration.engines.capabilities import RunsScripts
+
+LONGEST_DRILL_S: Final = 86_400.0
+
+T = TypeVar("T")
+
+
+def rehearse(
+    plan: RehearsalPlan,
+    spec: ClusterSpec,
+    out: Path,
+    output: OutputOptions,
+    *,
+    label: str,
+    is_dry_run: bool,
+) -> int:
+    """Carry out a plan, write its report, and return the exit code."""
+    if is_dry_run:
+        values = msgspec.to_builtins({"plan": plan, "cluster": spec})
+        return print_plan(values, _describe(plan, spec), is_json=output.is_json)
+    check_host_is_free(plan.workload.host)
+    unsupported = ["dead-host"] if "dead-host" in plan.faults and not silence.is_supported() else []
+    faults = [fault for fault in plan.faults if fault not in unsupported]
+    details = {"plan": msgspec.to_builtins(plan), "unsupported": unsupported}
+    console = Console(quiet=True) if output.is_quiet else make_console(stderr=True)
+    with SignalGuard(watch_parent=True) as guard:
+        run = ActiveRun.create(
+            out, run_type=REHEARSAL, clusters=[spec], details=details, label=label
+        )
+        rehearsal = _Rehearsal(plan, spec, run.folder, password_of(spec), guard, console)
+        rehearsal.say(_describe(plan, spec))
+        outcome = run.execute(lambda: rehearsal.run(faults), held=guard.held)
+        with guard.held():
+            if outcome.status == "complete" or records.read(run.folder.path).records:
+                return run.conclude(outcome, output)
+            run.folder.remove_node_data()
+            write_index(run.folder.root)
+            print_problem(outcome.message)
+            return outcome.exit_code or ExitCode.UNKNOWN
+
+
+def _describe(plan: RehearsalPlan, spec: ClusterSpec) -> str:
+    followers = count(spec.followers, find(spec.engine).follower_noun)
+    return (
+        f"This rehearsal causes {series(plan.faults)} for {exact(plan.fault_s)} s. Each fault gets "
+        f"a new local cluster of {spec.engine} with {followers} and k={plan.k}, and a new start of "
+        f"the application, which has {exact(plan.timeout_s)} s to recover."
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Rehearsal:
+    plan: RehearsalPlan
+    spec: ClusterSpec
+    folder: RunFolder
+    secret: str = field(repr=False)
+    guard: SignalGuard
+    console: Console
+
+    def say(self, text: str) -> None:
+        self.console.print(text, soft_wrap=True, markup=False)
+
+    def run(self, faults: Sequence[Fault]) -> None:
+        for number, fault in enumerate(faults, 1):
+            self.say(f"Fault {number} of {len(faults)}: {fault}")
+            folder = records.folder_of(self.folder.path, fault)
+            with self._deploy(folder) as deployment:
+                record = self._measure(fault, deployment, folder)
+                replace_file(folder / FAULT_FILE, to_json(record))
+            result = results.fault_result(records.read(self.folder.path), fault)
+            self.say(f"  Application downtime: {plain(sentences.application_downtime(result))}")
+
+    @contextmanager
+    def _deploy(self, folder: Path) -> Iterator[Deployment]:
+        context = ClusterContext(
+            log_dir=folder / "nodes",
+            data_dir=self.folder.make_node_data(),
+            secret=self.secret,
+            may_fail=True,
+            held=self.guard.held,
+            say=print_problem,
+        )
+        with open_cluster(self.spec, context) as started:
+            if self.plan.workload.init:
+                cast("RunsScripts", started).run_script(Path(self.plan.workload.init))
+            cluster = for_failovers(started)
+            cluster.set_quorum(self.plan.k)
+            port = port_of(cluster.leader_url)
+            with StableAddress(port) as address, StableAddress(port) as probe_address:
+                yield Deployment(cluster, address, probe_address)
+
+    def _measure(self, fault: Fault, deployment: Deployment, folder: Path) -> FaultRecord:
+        with running_application(
+            self.plan.app,
+            host=self.plan.workload.host,
+            database_url=self._url_at(deployment.address, deployment),
+            password=self.secret,
+            log_path=folder / APP_LOG,
+            held=self.guard.held,
+        ) as app:
+            # Only now, because some migration tools refuse a database with an unknown table.
+            url = self._url_at(deployment.probe_address, deployment)
+            probe = probe_class(find(self.spec.engine))(url, self.secret, new_table_name())
+            run = DrillRun(folder, self._prepare_drill(fault, probe))
+            with self._uninterrupted(Monitor(run, probe, None, Console(quiet=True))) as monitor:
+                watch = Watch(
+                    plan=self.plan,
+                    run=run,
+                    deployment=deployment,
+                    app=app,
+                    monitor=monitor,
+                    load=cast("Application", monitor.application),
+                )
+                watch.learn_baseline()
+                connections = watch.go_through(fault)
+            exit_code = app.exit_code
+            cleanup.finish(probe, run)
+        return FaultRecord(drill=run.manifest, connections=connections, app_exit_code=exit_code)
+
+    @contextmanager
+    def _uninterrupted(self, manager: AbstractContextManager[T]) -> Iterator[T]:
+        """Defer stop signals while a context is entered, and while it is left."""
+        stack = ExitStack()
+        try:
+            with self.guard.held():
+                entered = stack.enter_context(manager)
+            yield entered
+        finally:
+            with self.guard.held():
+                stack.close()
+
+    def _url_at(self, address: StableAddress, deployment: Deployment) -> str:
+        url = find(self.spec.engine).sql_url(self.spec, deployment.cluster.leader_url)
+        return url.replace(f":{port_of(url)}", f":{address.port}", 1)
+
+    def _prepare_drill(self, fault: Fault, probe: Probe) -> DrillManifest:
+        """Create the drill's table. The manifest is stored only if the drill is completed."""
+        with closing(table.open_leader(probe)) as session:
+            server = session.describe()
+        plan = self.plan
+        return DrillManifest(
+            run=f"{self.folder.name}/faults/{fault}",
+            status="complete",
+            plan=DrillPlan(
+                engine=self.spec.engine,
+                url=probe.url,
+                table=probe.table,
+                rate_per_s=plan.rate_per_s,
+                duration_s=LONGEST_DRILL_S,
+                timeout_s=plan.timeout_s,
+                settle_s=plan.settle_s,
+                requirements=plan.requirements,
+                workload=plan.workload,
+                users=plan.users,
+                spawn_rate=plan.spawn_rate,
+                expect="failover" if fault in FAILOVERS else "no-failover",
+            ),
+            began_at=now().astimezone(),
+            place=probe.place,
+            engine_version=server.version,
+            durability=server.durability,
+            replication=server.replication,
+            revealed=server.revealed,
+        )

@@ -1,0 +1,68 @@
+"""Causes the faults of a rehearsal."""
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from orchestration.commands.rehearsal.address import StableAddress
+from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.engines import faults
+from orchestration.engines.capabilities import HasWritableFollowers
+from orchestration.engines.protocol import FailoverCluster
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """A local cluster behind the application's address.
+
+    Attributes:
+        probe_address: for the drill's own writes. It leads to a working leader for just as long as
+            ``address`` does, but strands no connection, so it shows what a perfect pool would get.
+    """
+
+    cluster: FailoverCluster
+    address: StableAddress
+    probe_address: StableAddress
+
+    def under(self, fault: Fault) -> AbstractContextManager[None]:
+        """Return a context in which the fault is in effect. Afterward, the database works."""
+        if fault in FAILOVERS:
+            return self._failing_over(fault)
+        quorum = self.cluster.quorum()
+        return self._frozen(1 if fault == "one-standby" else quorum.followers - quorum.k + 1)
+
+    @contextmanager
+    def _failing_over(self, fault: Fault) -> Iterator[None]:
+        cluster = self.cluster
+        leader = next(node for node in cluster.nodes if node.url == cluster.leader_url)
+        kill = faults.prepare("crash", cluster, leader)
+        self.probe_address.lead_to(None)
+        if fault == "dead-host":
+            self.address.go_silent()
+        else:
+            self.address.lead_to(None)
+        kill()
+        cluster.promote("most-received")
+        if fault == "read-only":
+            follower_url = next(url for url in cluster.follower_urls if url != leader.url)
+            if isinstance(cluster, HasWritableFollowers):
+                cluster.make_read_only(follower_url)
+            self.address.lead_to(port_of(follower_url))
+        yield
+        for address in (self.address, self.probe_address):
+            address.lead_to(port_of(cluster.leader_url))
+
+    @contextmanager
+    def _frozen(self, followers: int) -> Iterator[None]:
+        cluster = self.cluster
+        nodes = [node for node in cluster.nodes if node.url != cluster.leader_url]
+        with ExitStack() as stack:
+            for node in nodes[:followers]:
+                stack.callback(faults.end, faults.SILENT_FOLLOWER, cluster, node)
+                faults.begin(faults.SILENT_FOLLOWER, cluster, node)
+            yield
+
+
+def port_of(url: str) -> int:
+    return urlsplit(url).port or 0

@@ -1,0 +1,95 @@
+"""The files of a rehearsal; docs/reference/run-files.md explains each field.
+
+Each fault has the files of a drill, but no ``manifest.json``. So no command can take it for a drill
+of the user's own cluster.
+"""
+
+from pathlib import Path
+from typing import Annotated, Final, NamedTuple
+
+import msgspec
+
+from orchestration.commands.drill.records import DrillManifest
+from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.rehearsal import Fault
+from orchestration.config.requirements import Requirement
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError
+from orchestration.input_files import RUN_DOCUMENT, read_json
+from orchestration.runs.records import RunHeader, read_manifest
+
+FAULT_FILE: Final = "fault.json"
+APP_LOG: Final = "app.log"
+
+
+class RehearsalPlan(msgspec.Struct, frozen=True, kw_only=True):
+    app: str
+    workload: CustomWorkload
+    k: int
+    faults: tuple[Fault, ...]
+    users: int
+    spawn_rate: float | None
+    rate_per_s: float
+    settle_s: float
+    timeout_s: float
+    requirements: tuple[Requirement, ...] = ()
+    fault_s: float = 5.0
+
+
+class RehearsalManifest(RunHeader, kw_only=True):
+    """``unsupported`` has the planned faults that the run's machine could not cause."""
+
+    clusters: Annotated[list[ClusterSpec], msgspec.Meta(min_length=1)]
+    plan: RehearsalPlan
+    unsupported: tuple[Fault, ...] = ()
+
+
+class Connections(msgspec.Struct, frozen=True, kw_only=True):
+    """The application's connections to the stable address.
+
+    Attributes:
+        before: how many were open when the fault began.
+        during: how many were open just before it ended.
+        new: how many were opened after it.
+        stranded: how many still led to a read-only or dead server at the end of the drill.
+    """
+
+    before: int
+    during: int
+    new: int
+    stranded: int
+
+
+class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
+    """`FAULT_FILE`, which is written once the fault's drill is complete."""
+
+    drill: DrillManifest
+    connections: Connections
+    app_exit_code: int | None = None
+
+
+class RehearsalRun(NamedTuple):
+    folder: Path
+    manifest: RehearsalManifest
+    records: dict[Fault, FaultRecord]
+
+
+def folder_of(run_folder: Path, fault: Fault) -> Path:
+    return run_folder / "faults" / fault
+
+
+def read(folder: Path) -> RehearsalRun:
+    try:
+        manifest = msgspec.convert(read_manifest(folder), RehearsalManifest)
+        paths = {fault: folder_of(folder, fault) / FAULT_FILE for fault in manifest.plan.faults}
+        records = {
+            fault: read_json(path, RUN_DOCUMENT, FaultRecord)
+            for fault, path in paths.items()
+            if path.exists()
+        }
+    except (OSError, ValueError, UsageError, msgspec.MsgspecError) as error:
+        raise UsageError(
+            f"{folder} cannot be read as a rehearsal ({str(error).rstrip('.')}). To list your "
+            "runs, use `quorumeter runs`."
+        ) from error
+    return RehearsalRun(folder, manifest, records)

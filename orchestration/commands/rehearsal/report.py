@@ -1,0 +1,217 @@
+"""The report of a rehearsal."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from orchestration.commands.drill import charts
+from orchestration.commands.drill import report as drill_report
+from orchestration.commands.drill import sentences as drill_sentences
+from orchestration.commands.drill.summary import RequirementResult
+from orchestration.commands.rehearsal import records, results, sentences
+from orchestration.commands.rehearsal.records import APP_LOG, RehearsalRun
+from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
+from orchestration.config.limits import format_duration
+from orchestration.config.rehearsal import MEANINGS
+from orchestration.engines.registry import find
+from orchestration.errors import OF_VERDICT, ExitCode
+from orchestration.report import junit, sections
+from orchestration.report.document import (
+    Block,
+    Caution,
+    Chart,
+    ClusterInfo,
+    Column,
+    Document,
+    Judgement,
+    Passage,
+    Prose,
+    Section,
+    Table,
+    Terms,
+    words,
+)
+from orchestration.report.markup import code, literal, plain
+from orchestration.runner.run_types import RunType
+from orchestration.runs.folder import to_json
+from orchestration.text import count, exact, series
+
+_METHOD: Final = (
+    "Each fault had a new local cluster and a newly started application. The rehearsal chose how "
+    "long the database was down, so these times do not predict the downtime of your own cluster. "
+    "A diagnosis follows from the application's connections and responses, not from its settings."
+)
+
+
+def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
+    engine, faults = find(summary.engine), summary.faults
+    version = next((fault.drill.version for fault in faults if fault.drill), engine.name)
+    footnote = (
+        f"Rehearsed on a local cluster of {version} with "
+        f"{count(summary.followers, engine.follower_noun)}, k={summary.k} and "
+        f"{count(summary.users, 'user')}.\n{summary.run}"
+    )
+    return Document(
+        name=summary.run,
+        judgements=[Judgement("Verdict", *drill_report.STATUSES[_status(summary)])],
+        sentence=summary.sentence,
+        table=Table(
+            look="words",
+            columns=[
+                words("fault", [fault.fault for fault in faults], is_key=True),
+                Column("database down", [*map(sentences.database_downtime, faults)]),
+                words("application down", [*map(sentences.application_downtime, faults)]),
+            ],
+        ),
+        warnings=[*_warnings(run, summary)],
+        blocks=[*_blocks(run, summary, footnote)],
+        details=[
+            Terms(heading="Faults", terms={fault.fault: MEANINGS[fault.fault] for fault in faults}),
+            Prose(heading="Method", paragraphs=[_METHOD]),
+            _settings(run),
+        ],
+        footnote=footnote,
+    )
+
+
+def _status(summary: RehearsalSummary) -> str:
+    if summary.verdict == "breached" and any(fault.has_failed for fault in summary.faults):
+        return "broken"
+    return summary.verdict
+
+
+def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]:
+    """A warning about the evidence appears once, with all faults to which it applies."""
+    doubts = defaultdict[Caution, list[str]](list)
+    for fault in summary.faults:
+        yield from _findings(run, fault)
+        for test in fault.requirements:
+            if fault.drill and test.result != "passed":
+                verdict = "was not met" if test.result == "breached" else "could not be decided"
+                text = f"{code(test.text)} {verdict} ({_measured(test, fault)})."
+                yield Caution(text, mark=f"{fault.fault}:")
+        if fault.drill and not fault.has_failed:
+            for warning in drill_sentences.warnings(fault.drill):
+                doubts[warning].append(fault.fault)
+    for warning, names in doubts.items():
+        yield warning._replace(mark=f"{', '.join(names)}:")
+    if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
+        yield Caution("`docs/reference/pools.md` has the settings for common pools.", mark="Fixes:")
+
+
+def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
+    mark = f"{fault.fault}:"
+    if fault.fault in run.manifest.unsupported:
+        yield Caution(
+            "This system cannot make a connection go silent.",
+            "Run the rehearsal on Linux, or leave this fault out with `--faults`.",
+            mark,
+        )
+    if fault.lost:
+        yield Caution(f"The database lost {count(fault.lost, 'acknowledged write')}.", mark=mark)
+    if fault.diagnosis and fault.connections:
+        log = records.folder_of(Path(), fault.fault) / APP_LOG
+        engine = find(run.manifest.clusters[0].engine)
+        yield sentences.diagnosis(fault, fault.connections, engine, log.as_posix())
+    if fault.drill and fault.outcome == "inconclusive":
+        yield Caution(f"There is no result, because {series(fault.drill.doubts)}.", mark=mark)
+
+
+def _measured(test: RequirementResult, fault: FaultResult) -> str:
+    if fault.drill is None:
+        return "not tested"
+    return f"measured: {drill_sentences.measured_value(test, fault.drill)}"
+
+
+def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iterator[Block]:
+    if run.manifest.message:
+        first_line, _, other_lines = run.manifest.message.partition("\n")
+        yield Section(heading="Problems", passages=[Passage(literal(first_line), other_lines)])
+    for fault in summary.faults:
+        if fault.drill:
+            title = f"Writes and requests during the fault {fault.fault}"
+            drill_run = results.drill_of(run, fault.fault)
+            yield Chart(
+                name=f"timeline-{fault.fault}",
+                heading=fault.fault,
+                shows=title,
+                draw=partial(charts.draw_timeline, drill_run, fault.drill, footnote, title),
+            )
+        if fault.application:
+            yield drill_report.request_table(fault.application.kinds)
+
+
+def _settings(run: RehearsalRun) -> ClusterInfo:
+    plan = run.manifest.plan
+    return sections.facts(
+        run.manifest,
+        {
+            "application_command": plan.app,
+            "application": plan.workload.host,
+            "locustfile": plan.workload.path,
+            "users": plan.users,
+            "spawn_rate": plan.spawn_rate,
+            "write_rate": f"{exact(plan.rate_per_s)} per second",
+            "length_of_a_fault": format_duration(plan.fault_s),
+            "settling_time": format_duration(plan.settle_s),
+            "timeout": format_duration(plan.timeout_s),
+        },
+    )
+
+
+def _cases(run: RehearsalRun, fault: FaultResult) -> Iterator[junit.Case]:
+    problem: junit.Fault | None = None
+    if fault.has_failed or fault.has_unexpected_loss:
+        problem = "failure"
+    elif fault.is_undecided:
+        problem = "error"
+    yield junit.Case(
+        fault.fault,
+        "recovers, and without unexpected data loss",
+        time_s=fault.drill.duration_s if fault.drill else 0.0,
+        fault=problem,
+        kind="violated" if fault.has_unexpected_loss else fault.outcome,
+        details=plain(sentences.application_downtime(fault)),
+        text="\n".join(plain(str(finding)) for finding in _findings(run, fault)),
+    )
+    for test in fault.requirements:
+        yield junit.Case(
+            fault.fault,
+            test.text,
+            fault=drill_report.JUNIT_FAULTS.get(test.result),
+            kind=test.result,
+            details=_measured(test, fault),
+        )
+
+
+def files(run: RehearsalRun, summary: RehearsalSummary) -> dict[str, bytes]:
+    suite = junit.Suite(
+        name=summary.run,
+        label=run.manifest.label,
+        started_at=run.manifest.started_at,
+        properties={"verdict": summary.verdict, "engine": summary.engine, "k": str(summary.k)},
+        cases=[case for fault in summary.faults for case in _cases(run, fault)],
+        sentence=summary.sentence,
+        settings={},
+        usual={},
+    )
+    return {"summary.json": to_json(summary), "junit.xml": junit.render(suite)}
+
+
+def conclude(summary: RehearsalSummary, **_: bool) -> tuple[ExitCode, str]:
+    if summary.verdict == "valid":
+        return ExitCode.OK, ""
+    return OF_VERDICT.get(summary.verdict, ExitCode.BREACHED), summary.sentence
+
+
+RUN_TYPE = RunType(
+    read=records.read,
+    summarise=results.summarise,
+    document=document,
+    files=files,
+    conclude=conclude,
+    why_incomparable="a rehearsal, which can be compared only with another rehearsal",
+    why_unresumable="a rehearsal. To run its remaining faults, use `quorumeter drill --faults`",
+)

@@ -1,0 +1,152 @@
+"""Computes the summary of a rehearsal from the drills of its faults."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final, Literal
+
+from msgspec.structs import replace
+
+from orchestration.analysis.intervals import Result, worst
+from orchestration.commands.drill import results as drill_results
+from orchestration.commands.drill.baseline import Baseline
+from orchestration.commands.drill.kinds import without_ids
+from orchestration.commands.drill.records import NS_PER_S, DrillRun, rounded_s
+from orchestration.commands.drill.series import LEAD_NS, is_hanging
+from orchestration.commands.drill.summary import DrillSummary, RequirementResult
+from orchestration.commands.rehearsal import records
+from orchestration.commands.rehearsal.records import Connections, FaultRecord, RehearsalRun
+from orchestration.commands.rehearsal.sentences import headline
+from orchestration.commands.rehearsal.summary import (
+    Diagnosis,
+    FaultResult,
+    Outcome,
+    Reads,
+    RehearsalSummary,
+)
+from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.load.contract.request_log import Line, Response
+
+_READING_METHODS: Final = ("GET ", "HEAD ")
+
+
+def read(folder: Path) -> RehearsalSummary:
+    """Return the results of the rehearsal in a folder, or raise `UsageError`."""
+    return summarise(records.read(folder))
+
+
+def summarise(run: RehearsalRun) -> RehearsalSummary:
+    manifest, plan, spec = run.manifest, run.manifest.plan, run.manifest.clusters[0]
+    faults = [fault_result(run, fault) for fault in plan.faults]
+    result = worst(test.result for fault in faults for test in fault.requirements)
+    return RehearsalSummary(
+        run=manifest.run,
+        sentence=headline(faults),
+        verdict=_verdict(faults, result),
+        result=result,
+        status=manifest.status,
+        engine=spec.engine,
+        followers=spec.followers,
+        k=plan.k,
+        app=plan.app,
+        workload=plan.workload,
+        users=plan.users,
+        fault_s=plan.fault_s,
+        faults=faults,
+    )
+
+
+def drill_of(run: RehearsalRun, fault: Fault) -> DrillRun:
+    return DrillRun(records.folder_of(run.folder, fault), run.records[fault].drill)
+
+
+def _verdict(
+    faults: Sequence[FaultResult], result: Result | None
+) -> Literal["valid", "violated", "breached", "unknown"]:
+    if any(fault.has_unexpected_loss for fault in faults):
+        return "violated"
+    if result == "breached" or any(fault.has_failed for fault in faults):
+        return "breached"
+    if result == "unknown" or any(fault.is_undecided for fault in faults):
+        return "unknown"
+    return "valid"
+
+
+def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
+    if fault not in run.records:
+        untested = [
+            RequirementResult(text=requirement.text, quantity=requirement.quantity)
+            for requirement in run.manifest.plan.requirements
+        ]
+        return FaultResult(fault=fault, outcome="not-tested", requirements=untested)
+    record, drill_run = run.records[fault], drill_of(run, fault)
+    drill = drill_results.summarise(drill_run)
+    outage = max(drill.outages, key=lambda outage: outage.downtime_s, default=None)
+    result = FaultResult(
+        fault=fault,
+        outcome=_outcome(record, drill),
+        downtime_s=outage.downtime_s if outage else 0.0,
+        lost=drill.lost,
+        app_exit_code=record.app_exit_code,
+        connections=record.connections,
+        requirements=drill.requirements,
+        drill=drill,
+    )
+    if result.outcome == "recovered" and drill.application:
+        result = replace(result, app_downtime_s=drill.application.downtime_s)
+    if outage and fault not in FAILOVERS:
+        start_ns, end_ns = round(outage.start_s * NS_PER_S), round(outage.end_s * NS_PER_S)
+        reads, after_s = judge_reads(drill_run.requests(), start_ns, end_ns)
+        result = replace(result, reads=reads, reads_stopped_after_s=after_s)
+    return replace(result, diagnosis=_diagnose(result, record.connections))
+
+
+def _outcome(record: FaultRecord, drill: DrillSummary) -> Outcome:
+    if record.app_exit_code is not None:
+        return "exited"
+    if drill.application and drill.application.is_broken:
+        return "not-recovered"
+    return "inconclusive" if drill.doubts else "recovered"
+
+
+def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Reads, float | None]:
+    """Return what reads did while commits were blocked, and after how long they stopped.
+
+    They stopped if a kind of read failed or hung, and no later one worked during the outage. They
+    continued only if one worked in its second half, because a pool takes time to fill.
+    """
+    baselines = defaultdict[str, Baseline](Baseline)
+    worked_ns: dict[str, int] = {}
+    troubled: list[Response] = []
+    for line in lines:
+        if not isinstance(line, Response) or not line.name.startswith(_READING_METHODS):
+            continue
+        baseline = baselines[without_ids(line.name)]
+        if line.end_ns < start_ns:
+            baseline.add(line)
+        elif line.start_ns < end_ns and line.error not in baseline.errors:
+            waited_ns = min(line.end_ns, end_ns) - line.start_ns
+            if line.error or is_hanging(waited_ns, baseline.slowest_ns):
+                troubled.append(line)
+            elif line.end_ns < end_ns - LEAD_NS:  # the application may resume before the drill
+                worked_ns[without_ids(line.name)] = line.start_ns
+    stops_ns = [
+        line.start_ns
+        for line in troubled
+        if line.start_ns > worked_ns.get(without_ids(line.name), 0)
+    ]
+    if stops_ns:
+        return "stopped", rounded_s(max(min(stops_ns) - start_ns, 0))
+    if not troubled and max(worked_ns.values(), default=0) > (start_ns + end_ns) / 2:
+        return "continued", None
+    return "unknown", None
+
+
+def _diagnose(result: FaultResult, connections: Connections) -> Diagnosis | None:
+    if result.outcome == "exited":
+        return "exited"
+    if connections.stranded:  # even after a recovery, since the pool may yet hand them out
+        return "stayed-on-dead-host" if result.fault == "dead-host" else "stayed-read-only"
+    if result.has_failed:
+        return "no-reconnect" if result.fault in FAILOVERS and not connections.new else "other"
+    return "reads-stopped" if result.reads == "stopped" else None

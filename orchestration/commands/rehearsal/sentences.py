@@ -1,0 +1,107 @@
+"""What a rehearsal has shown, in words."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from orchestration.commands.drill import application_sentences
+from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.rehearsal.records import Connections
+from orchestration.commands.rehearsal.summary import FaultResult
+from orchestration.engines.engine import Engine
+from orchestration.report.document import Caution
+from orchestration.report.markup import code
+from orchestration.text import ABSENT, count, seconds, series, share
+
+_READS: Final = {
+    None: "",
+    "stopped": ", and reads stopped too",
+    "continued": ", but reads continued",
+    "unknown": "; effect on reads unknown",
+}
+
+
+def headline(faults: Sequence[FaultResult]) -> str:
+    sentences = [_recovery(faults)]
+    if lost := sum(fault.lost for fault in faults):
+        sentences.insert(0, f"The database lost {count(lost, 'acknowledged write')}.")
+    for result, problem in (("breached", "was not met"), ("unknown", "could not be decided")):
+        names = [
+            fault.fault
+            for fault in faults
+            if fault.drill and any(test.result == result for test in fault.requirements)
+        ]
+        if names:
+            sentences.append(f"A requirement {problem} in {series(names)}.")
+    return " ".join(sentences)
+
+
+def _recovery(faults: Sequence[FaultResult]) -> str:
+    total = count(len(faults), "fault")
+    if failed := sum(fault.has_failed for fault in faults):
+        return f"The application did not recover from {failed} of {total}."
+    undecided = [fault.fault for fault in faults if fault.is_undecided]
+    if len(undecided) == len(faults):
+        return "The rehearsal is inconclusive."
+    recovered = f"The application recovered from {len(faults) - len(undecided)} of {total}."
+    return f"{recovered} There is no result for {series(undecided)}." if undecided else recovered
+
+
+def database_downtime(result: FaultResult) -> str:
+    if result.downtime_s is None:
+        return ABSENT
+    return seconds(result.downtime_s) if result.downtime_s else "none"
+
+
+def application_downtime(result: FaultResult) -> str:
+    app = result.application
+    if result.outcome == "not-tested":
+        return "not tested"
+    if result.outcome == "exited":
+        return f"exited with code {result.app_exit_code}"
+    if app is None or result.outcome == "inconclusive":
+        return f"inconclusive{_READS[result.reads]}"
+    if result.outcome == "not-recovered":
+        return f"did not recover: {_remaining_trouble(app)}"
+    downtime = "none" if app.downtime_at_most_s == 0 else application_sentences.downtime(app)
+    return downtime + _READS[result.reads]
+
+
+def _remaining_trouble(app: ApplicationResult) -> str:
+    if not (failing := app.kinds_in("failing")):
+        first, *others = app.kinds_in("hanging")
+        return "requests still hang" if others else f"{code(first.name)} still hangs"
+    worst = max(failing, key=lambda kind: kind.failing_share or 0.0)
+    verb = "fail" if worst.errors else "hang"
+    if worst.failing_share == 1:
+        return f"every {code(worst.name)} {verb}s"
+    return f"{share(worst.failing_share)} of {code(worst.name)} {verb}"
+
+
+def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) -> Caution:
+    """Return what the address saw, and the likely fix. ``log`` has the application's output."""
+    stranded = count(seen.stranded, "connection")
+    if result.outcome == "recovered":
+        stranded = f"No request showed it, but {stranded}"
+    match result.diagnosis:
+        case "exited":
+            cause = "The application exited."
+            remedy = f"Handle the errors of idle connections too. Its output is in {code(log)}."
+        case "stayed-read-only":
+            cause = f"{stranded} stayed on the read-only server."
+            remedy = f"Discard a connection after {engine.read_only_error}."
+        case "stayed-on-dead-host":
+            cause = f"{stranded} stayed on the dead host."
+            remedy = f"Set {engine.dead_host_settings}."
+        case "no-reconnect":
+            cause = f"The application opened no connection to the new {engine.leader_noun}."
+            remedy = "Replace a connection after it has failed."
+        case "reads-stopped":
+            cause = (
+                f"Reads stopped after {seconds(result.reads_stopped_after_s or 0)}, with "
+                f"{count(seen.during, 'connection')} open."
+            )
+            remedy = "Waiting commits probably held all connections or workers."
+        case _:
+            cause = "No connection stayed on an old server."
+            remedy = f"Look for the cause in {code(log)}."
+    return Caution(cause, remedy, f"{result.fault}:")

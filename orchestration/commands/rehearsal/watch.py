@@ -1,0 +1,119 @@
+"""Follows the application through one fault: its baseline, the fault, and its recovery."""
+
+import time
+from contextlib import nullcontext
+from dataclasses import dataclass
+from typing import Final
+
+from orchestration.commands.drill.application import LONGEST_SETUP_NS, Application
+from orchestration.commands.drill.kinds import is_write
+from orchestration.commands.drill.monitor import Monitor
+from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
+from orchestration.commands.rehearsal.faults import Deployment
+from orchestration.commands.rehearsal.records import Connections, RehearsalPlan
+from orchestration.config.rehearsal import Fault
+from orchestration.errors import ClusterError, QuorumeterError
+from orchestration.load.contract.request_log import Response
+from orchestration.runner.application import ApplicationError, RunningApplication
+
+# However long a promotion takes, the application gets this long to meet the read-only server.
+MIN_EXPOSURE_S: Final = 2.5
+DATABASE_TIMEOUT_S: Final = 60.0
+# After this long, rare requests need only the shortest streak, if no connection is stranded.
+FULL_STREAK_WAIT_S: Final = 8.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Watch:
+    plan: RehearsalPlan
+    run: DrillRun
+    deployment: Deployment
+    app: RunningApplication
+    monitor: Monitor
+    load: Application
+
+    def learn_baseline(self) -> None:
+        """Wait until the usual responses are known.
+
+        Raises:
+            ApplicationError: The application does not work, or not with our database.
+        """
+        address = self.deployment.address
+        startup_bytes = address.received_bytes
+
+        def is_bypassed() -> bool:
+            # The log is read between two looks, since a write may happen while it is read.
+            return is_unused() and self._has_written() and is_unused()
+
+        def is_unused() -> bool:
+            return address.received_bytes == startup_bytes
+
+        try:
+            is_in_time = self.monitor.wait(
+                lambda: self._has_exited() or is_bypassed() or self.load.is_ready(),
+                self.load.longest_warm_up_s + LONGEST_SETUP_NS / NS_PER_S,
+            )
+        except QuorumeterError as problem:
+            hint = "" if address.accepted else "The application has not connected to DATABASE_URL. "
+            raise ApplicationError(f"{problem} {hint}{self.app.last_lines()}") from problem
+        if self._has_exited():
+            raise ApplicationError(
+                f"The application exited with code {self.app.exit_code} before the fault. "
+                + self.app.last_lines()
+            )
+        if is_unused():
+            raise self.app.unused_database_error()
+        if not is_in_time:
+            raise ApplicationError(
+                f"The application answered no request of the locustfile. {self.app.last_lines()}"
+            )
+
+    def _has_written(self) -> bool:
+        """A login need not use the database, so it counts only if nothing has ever connected."""
+        has_connected = self.deployment.address.accepted > 0
+        return any(
+            is_write(line.name) and not line.error and not (line.is_setup and has_connected)
+            for line in self.run.requests()
+            if isinstance(line, Response)
+        )
+
+    def go_through(self, fault: Fault) -> Connections:
+        address, monitor = self.deployment.address, self.monitor
+        before = address.open_connections()
+        start_ns, end_s = monitor.now_ns(), time.monotonic() + self.plan.fault_s
+        demand = self.load.steady_demand() if fault == "no-quorum" else nullcontext()
+        with self.deployment.under(fault), demand:
+            monitor.wait(lambda: False, max(end_s - time.monotonic(), MIN_EXPOSURE_S))
+            during, accepted = address.open_connections(), address.accepted
+        self.run.add(
+            Round(number=1, start_ns=start_ns, end_ns=monitor.now_ns(), exit_code=0, output_file="")
+        )
+        self._wait_for_recovery()
+        return Connections(
+            before=before,
+            during=during,
+            new=address.accepted - accepted,
+            stranded=address.stranded_connections(),
+        )
+
+    def _wait_for_recovery(self) -> None:
+        monitor = self.monitor
+        if not monitor.wait(monitor.has_recovered, DATABASE_TIMEOUT_S):
+            raise ClusterError(
+                f"The local cluster accepted no write for {DATABASE_TIMEOUT_S:.0f} s after the "
+                f"fault. Its logs are in {self.run.folder}."
+            )
+
+        def is_over() -> bool:
+            return self._has_exited() or self.load.is_settled(monitor.known_until_ns)
+
+        first_wait_s = min(FULL_STREAK_WAIT_S, self.plan.timeout_s)
+        if not monitor.wait(is_over, first_wait_s):
+            is_clean = not self.deployment.address.stranded_connections()
+            monitor.wait(
+                lambda: is_over() or (is_clean and self.load.is_recovered),
+                self.plan.timeout_s - first_wait_s,
+            )
+
+    def _has_exited(self) -> bool:
+        return self.app.exit_code is not None

@@ -1,0 +1,58 @@
+"""The faults of a rehearsal, and the cluster that they need. Does no I/O."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Final, Literal
+
+from orchestration.config.cluster import ClusterRequest
+from orchestration.engines import registry
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError, bad_value
+from orchestration.text import count, series
+
+Fault = Literal["crash", "read-only", "dead-host", "one-standby", "no-quorum"]
+MEANINGS: Final[Mapping[Fault, str]] = {
+    "crash": "The primary is killed, which closes its connections, and a standby is promoted.",
+    "read-only": "Like crash, but the address first leads to a read-only standby, as with stale "
+    "DNS. Those connections stay open.",
+    "dead-host": "Like crash, but the primary's host goes silent, so that no connection is closed. "
+    "Requires Linux.",
+    "one-standby": "The first standby is frozen.",
+    "no-quorum": "So many standbys are frozen that fewer than k remain.",
+}
+FAILOVERS: Final[tuple[Fault, ...]] = ("crash", "read-only", "dead-host")
+# An agent such as Patroni would make its own decisions during a fault.
+ENGINES: Final = tuple(
+    name for name, engine in registry.ENGINES.items() if engine.has_sql and not engine.agent_of
+)
+
+
+def parse_faults(text: str, name: str) -> tuple[Fault, ...]:
+    known = {str(fault): fault for fault in MEANINGS}
+    names = [part.strip() for part in text.split(",")]
+    if not set(names) <= set(known):
+        raise bad_value(name, text, f"one or more of {series(known)}, separated by commas")
+    return tuple(dict.fromkeys(known[name] for name in names))
+
+
+def choose_cluster(request: ClusterRequest, k: int, faults: Collection[Fault]) -> ClusterSpec:
+    """Return a cluster that can still commit after each of the faults."""
+    request = replace(request, engine=request.engine or ENGINES[0], quorums=str(k))
+    engine = request.selected_engine
+    if engine.name not in ENGINES:
+        raise UsageError(
+            f"A rehearsal does not support {engine.display_name}. Choose {series(ENGINES, 'or')} "
+            "with --engine, or pass the URL of your own cluster instead of --app."
+        )
+    # After a promotion, k followers must remain, and at least one as the read-only server.
+    needed = max(k, 1) + 1
+    if request.followers is None and len(request.links or ()) <= 1:
+        request = replace(request, followers=needed)
+    spec = request.to_spec()
+    request.select_quorums(spec)
+    if not spec.followers or (spec.followers < needed and set(faults) & set(FAILOVERS)):
+        raise UsageError(
+            f"A rehearsal with k={k} requires {count(needed, engine.follower_noun)}, because one "
+            "of them is promoted. Raise --followers, or pass --faults one-standby,no-quorum."
+        )
+    return spec
