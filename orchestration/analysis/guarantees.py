@@ -38,6 +38,11 @@ class Layout:
         return sum(zone is None or self.zones[index] == zone for index in indexes)
 
 
+def majority_quorum(followers: int) -> int:
+    """Return the k at which the leader and k followers are a majority."""
+    return (followers + 1) // 2
+
+
 def layout_of(links: Sequence[Link], *, needs_majority: bool = False) -> Layout:
     """Return the layout of a cluster with one link per follower, all of which count."""
     zones = [link.zone for link in links]

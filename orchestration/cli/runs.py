@@ -195,10 +195,15 @@ def calibrate(
     },
     terms={
         "Metrics for --require": {
-            "mean, p50, p95, p99": "Write latency, as in p99<80ms.",
+            "mean, p50, p95, p99": "Latency of writes, or of the request that slows most, as in "
+            "p99<80ms.",
             "rate": "Maximum throughput, as in rate>2000/s.",
-            "outage": "The longest downtime (RTO) in drills, or the median in chaos runs, as in "
-            "outage<5s.",
+            "downtime": "The database's longest downtime (RTO) in drills, or the median in chaos "
+            "runs, as in downtime<5s.",
+            "app_downtime": "The application's longest downtime in drills, as in app_downtime<30s.",
+            "outage": "The longer of these two, as in outage<30s.",
+            "lost": "Acknowledged writes lost in failover tests. Without lost=0, the result can be "
+            "a k that loses data.",
             "loss_events/yr": "Failovers with data loss per year, as in loss_events/yr<0.1.",
             "further_losses": "Followers that can fail together with the leader without data "
             "loss, as in further_losses>=1.",
@@ -218,8 +223,8 @@ def advise(
 ) -> int:
     """Recommend a write quorum based on your runs.
 
-    The command writes a one-page memo that weighs latency against data loss. It needs a `sweep` or
-    an `estimate` for the cost. Drills and `chaos` runs add data loss and downtime, and a `saturate`
+    The command writes a one-page memo that weighs latency against data loss. A `sweep` or an
+    `estimate` gives the cost. Drills and `chaos` runs give data loss and downtime, and a `saturate`
     run adds throughput. RUNS are the folders of these runs. By default, the latest runs are used.
 
     The command exits with code 0 if some k meets the requirements, 99 if none does, and 2 if the

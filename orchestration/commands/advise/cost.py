@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.analysis.stats import Estimate
+from orchestration.commands.advise.policy import option_with_same_cost
 from orchestration.findings.configurations import latency_effect
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from orchestration.commands.advise.summary import Advice, Option
+    from orchestration.findings.configurations import Configuration
 
 NOISY, DISTORTED = "?", "*"
 
@@ -21,21 +26,29 @@ class Cost(NamedTuple):
     mark: str = ""
 
 
-def slowest_request(advice: Advice, engine: str) -> str:
-    """Return the request that slows most at the chosen k, or else at any k; "" if none is named."""
-    costs = (
-        (operation.shown_cost_ms.value, name)
-        for option in advice.options_of(engine)
-        if option.latency and advice.chosen.get(engine) in {None, 0, option.k}
-        for name, operation in option.latency.operations.items()
-        if operation.shown_cost_ms
-    )
-    return max(costs, default=(0.0, ""))[1]
+def slowest_request(configurations: Iterable[Configuration]) -> str:
+    """Return the request that slows most over all k; "" if the workload names none."""
+    added_ms: dict[str, float] = defaultdict(float)
+    for configuration in configurations:
+        for name, operation in configuration.operations.items():
+            if operation.shown_cost_ms:
+                added_ms[name] += operation.shown_cost_ms.value
+    return max(added_ms, key=lambda name: added_ms[name], default="")
+
+
+def is_cost_known(option: Option, advice: Advice) -> bool:
+    if option.k == 0:
+        return True
+    same = option_with_same_cost(option, advice)
+    if same is None or same.added_ms is None:
+        return False
+    cost = main_cost(same, advice)
+    return cost.added is not None and not cost.mark
 
 
 def main_cost(option: Option, advice: Advice) -> Cost:
     """Return what a k adds to the request that slows most, because reads dilute an average."""
-    request = slowest_request(advice, option.engine)
+    request = advice.requests.get(option.engine, "")
     return cost_of(option, advice, "mean" if request else "p50", request)
 
 
@@ -51,11 +64,11 @@ def cost_of(option: Option, advice: Advice, statistic: str, request: str = "") -
     if not (result and base and statistic in result.shown_ms.keys() & base.shown_ms.keys()):
         return Cost()
     if result is base:
-        return Cost(Estimate(0.0, None))
+        return Cost() if option.k else Cost(Estimate(0.0, None))
     added = result.cost_ms.estimate(statistic) if result.cost_ms else None
     if added is None or (statistic == "p99" and base.response_ms.p99 is None):
         difference_ms = result.shown_ms[statistic].value - base.shown_ms[statistic].value
         return Cost(Estimate(difference_ms, None), mark=DISTORTED)
     # Waiting makes no write faster, so a lower latency is noise.
     is_noisy = latency_effect(result, statistic) in {"noisy", "lower"}
-    return Cost(added, getattr(result.response_ms, statistic), NOISY * is_noisy)
+    return Cost(added, getattr(result.response_ms, statistic), NOISY if is_noisy else "")

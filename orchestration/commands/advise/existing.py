@@ -1,174 +1,134 @@
 """What sweeps, estimates and drills have shown about a user's existing cluster; pure."""
 
-from __future__ import annotations
-
-import re
-from typing import TYPE_CHECKING, NamedTuple
-
-import msgspec
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 from orchestration import shell
-from orchestration.commands.drill import protection, sentences, verdict
-from orchestration.commands.drill.summary import APPLICATION_DOUBTS, ApplicationResult
-from orchestration.commands.estimate.report import EstimateRun
+from orchestration.commands.advise import observing
+from orchestration.commands.advise.selection import Subject
+from orchestration.commands.advise.stored import Drill, origin_of
+from orchestration.commands.advise.summary import DrillOutcome, ExistingCluster
+from orchestration.commands.drill import application_sentences, protection, sentences, verdict
+from orchestration.commands.drill.summary import DrillSummary
 from orchestration.config.options import workload_options
+from orchestration.load.contract.passwords import has_password
 from orchestration.report.markup import literal
-from orchestration.text import count, series
+from orchestration.text import count, seconds, series
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from orchestration.commands.drill.records import DrillManifest
-    from orchestration.commands.drill.summary import DrillSummary
-    from orchestration.engines.revealed import Revealed
-    from orchestration.runs.records import Run
-
-ANY_DRILL = 'quorumeter drill "$STAGING_URL"'
-_SCHEME_AND_USER = re.compile(r"^[^/]*//(?:[^/?]*@)?")
+ANY_DRILL: Final = 'quorumeter drill "$STAGING_URL"'
+_REPEATED_OF_SWEEP: Final = ("--users", "--password-file", "--out")
+_REPEATED_OF_DRILL: Final = ("--rate", "--timeout", "--spawn-rate", *_REPEATED_OF_SWEEP)
 
 
-class Origin(NamedTuple):
-    """The cluster on which a run was made; ``url`` is empty if Quorumeter started it."""
-
-    run: str
-    engine: str
-    url: str
-    revealed: Revealed
-
-    def difference(self, other: Origin) -> str:
-        """Return a clause unless both are the same existing cluster, or both are local."""
-        ids = self.revealed.cluster_id, other.revealed.cluster_id
-        if all(ids):
-            return f"it ran on another cluster than {other.run}" * (ids[0] != ids[1])
-        # Runs often log in as different users.
-        is_same = _SCHEME_AND_USER.sub("", self.url) == _SCHEME_AND_USER.sub("", other.url)
-        return "" if is_same else f"it used another address than {other.run}"
-
-
-def origin_of(run: Run | EstimateRun) -> Origin:
-    manifest = run if isinstance(run, EstimateRun) else run.manifest
-    spec = manifest.clusters[0]
-    url = spec.attached.url if spec.attached else ""
-    return Origin(manifest.run, spec.engine, url, manifest.revealed)
-
-
-class Drill(NamedTuple):
-    manifest: DrillManifest
-    summary: DrillSummary
-
-    @property
-    def origin(self) -> Origin:
-        manifest = self.manifest
-        return Origin(manifest.run, manifest.plan.engine, manifest.plan.url, manifest.revealed)
-
-
-class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
-    """The results of one drill. With ``doubts`` it can count against a k, but never for one."""
-
-    run: str
-    k: int | None
-    failovers: int
-    losing_failovers: int
-    lost: int
-    downtimes_s: list[float]
-    downtime_at_most_s: float | None
-    application: ApplicationResult | None
-    doubts: list[str]
-
-    @property
-    def longest_downtime_s(self) -> float:
-        """That of the database or of the application."""
-        return max([*self.downtimes_s, self.application.downtime_s if self.application else 0.0])
-
-    @property
-    def is_recovered(self) -> bool:
-        return not self.application or self.application.is_recovered
-
-
-class Estimated(msgspec.Struct, frozen=True):
-    """How long commits would wait at one k, according to ``quorumeter estimate``."""
-
-    ack: str
-    wait_ms: dict[str, float | None]
-    hangs: bool = False
-
-
-class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
-    """The user's cluster.
-
-    Attributes:
-        is_by_priority: whether the sweep waited for particular followers, not for the fastest.
-        drills: all of its drills, including those with an unknown k.
-    """
-
-    manager: str
-    is_by_priority: bool
-    drills: list[DrillOutcome]
-    drill_command: str
-
-
-def existing_cluster(cost: Run | EstimateRun, drills: Sequence[Drill]) -> ExistingCluster:
-    origin = origin_of(cost)
-    origins = [*(drill.origin for drill in drills), origin]
-    rows, custom = (
-        ([], None) if isinstance(cost, EstimateRun) else (cost.rows, cost.manifest.custom)
-    )
-    command = ["quorumeter", "drill", origins[0].url]
-    if custom and custom.kind == "locust" and custom.host:
-        command += shell.to_words(workload_options(custom) | {"--init": None})
+def existing_cluster(subject: Subject) -> ExistingCluster | None:
+    # The results of `chaos --attach` are no simulation, and need no drill beside them.
+    has_own_chaos = any(run.cluster.attached for run in subject.chaos)
+    if not subject.drills and (has_own_chaos or not subject.history):
+        return None
+    history = sorted(subject.history, key=lambda origin: origin.timestamp)
+    readings = [reading for origin in history for reading in origin.readings]
+    managers = [reading.manager for reading in readings if reading.manager]
+    rows = subject.sweep.rows if subject.sweep else []
+    # An estimate's address is typically that of production, with a role that cannot write.
+    writer = subject.drills[-1] if subject.drills else subject.sweep
     return ExistingCluster(
-        manager=(origin if origin.url else origins[0]).revealed.manager,
+        manager=managers[-1] if managers else "",
         is_by_priority=any(
             row.quorum_setting and row.quorum_setting.is_by_priority for row in rows
         ),
-        drills=[*map(_outcome, drills)],
-        # An estimate's address is typically that of production, with a role that cannot write.
-        drill_command=shell.join(command) if drills or rows else ANY_DRILL,
+        drills=[
+            _outcome(drill, drill.summary, protection.initial_quorum(drill.manifest))
+            for drill in subject.drills
+        ],
+        drill_command=ANY_DRILL,
+        url=origin_of(writer).url if writer else "",
+        readings=readings,
+        observations=[seen for drill in subject.drills for seen in observing.of_drill(drill)],
     )
 
 
-def _outcome(drill: Drill) -> DrillOutcome:
-    manifest, summary = drill
+def outcomes_at(k: int, drills: Sequence[Drill]) -> Iterator[DrillOutcome]:
+    """Yield the results of each drill, without the outages that are known to have had another k."""
+    for drill in drills:
+        is_initial = protection.initial_quorum(drill.manifest) == k
+        quorums = {k, None} if is_initial else {k}
+        outages = [outage for outage in drill.summary.outages if outage.k in quorums]
+        if is_initial or outages:
+            unattributed = drill.summary.unattributed if is_initial else 0
+            yield _outcome(drill, observing.part_of(drill.summary, outages, unattributed), k)
+
+
+def _outcome(drill: Drill, summary: DrillSummary, k: int | None) -> DrillOutcome:
     outages = summary.outages
     if summary.expect == "no-failover":
         outages = [outage for outage in outages if outage.new_server]
     return DrillOutcome(
         run=summary.run,
-        k=protection.initial_quorum(manifest),
+        k=k,
         failovers=summary.failovers,
         losing_failovers=summary.losing_failovers,
         lost=summary.lost,
         downtimes_s=[outage.downtime_s for outage in outages],
         downtime_at_most_s=verdict.downtime_at_most_s(summary),
         application=summary.application,
-        doubts=[doubt for doubt in summary.doubts if doubt not in APPLICATION_DOUBTS],
+        doubts=drill.doubts,
+        began_at=drill.manifest.began_at,
+        trigger=drill.manifest.plan.trigger,
+        client_setting=summary.client_setting,
+        lowers_k=any(
+            outage.k and outage.k_after is not None and outage.k_after < outage.k
+            for outage in summary.outages
+        ),
     )
 
 
-def drill_warnings(cost: Origin, drills: Sequence[Drill]) -> Iterator[str]:
-    """Yield what the four lines of the memo would otherwise hide."""
-    if drills and not cost.url:
+def drill_command(subject: Subject, url: str) -> str:
+    """Return a drill of this address, with the options of the last drill or else of the sweep."""
+    options: dict[str, object] = {}
+    failovers = [drill for drill in subject.drills if drill.summary.failovers]
+    if subject.drills:
+        manifest = (failovers or subject.drills)[-1].manifest
+        command, workload, names = manifest.command, manifest.plan.workload, [*_REPEATED_OF_DRILL]
+        trigger = manifest.plan.trigger
+        if failovers and trigger and not has_password(trigger):
+            # Only a second failover shows whether the setting survives the first.
+            options = {"--trigger": trigger, "--times": 2, "--expect": "failover"}
+            names.append("--settle")
+    elif subject.sweep:
+        command, workload = subject.sweep.manifest.command, subject.sweep.manifest.custom
+        names = [*_REPEATED_OF_SWEEP]
+    else:
+        return ANY_DRILL
+    if workload and workload.kind == "locust" and workload.host:
+        options = workload_options(workload) | {"--init": None} | options
+    else:
+        names.remove("--users")
+    options |= {name: shell.value_of(command, name) for name in names}
+    return shell.join(["quorumeter", "drill", url, *shell.to_words(options)])
+
+
+def drill_warnings(subject: Subject) -> Iterator[str]:
+    """Yield the bad news of every drill, except a loss at k=0, which the memo's lines have."""
+    if subject.drills and subject.cost and not origin_of(subject.cost).url:
         yield "The cost was measured on a local cluster, not on that of the drills."
-    for drill in drills:
-        outcome, name = _outcome(drill), literal(drill.summary.run)
-        if difference := drill.origin.difference(cost if cost.url else drills[0].origin):
-            yield f"{name} may not apply: {literal(difference)}."
-        if outcome.lost and outcome.k != 0:
-            k = "an unknown k" if outcome.k is None else f"k={outcome.k}"
-            yield f"{name} lost {count(outcome.lost, 'acknowledged write')} at {k}."
-        if outcome.doubts:
-            yield f"{name} is inconclusive, because {literal(series(outcome.doubts))}."
-        yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(drill.summary))
+    for drill in subject.drills:
+        summary, name = drill.summary, literal(drill.summary.run)
+        for seen in observing.of_drill(drill):
+            if seen.is_loss and seen.known_k != 0:
+                lost = count(round(seen.least), "acknowledged write")
+                yield f"{name} lost {lost} at {quorum_in_words(seen.known_k)}."
+        if summary.outages and not (last := summary.outages[-1]).is_over:
+            yield (
+                f"{name}: Writes had not resumed after {seconds(last.downtime_s)} at "
+                f"{quorum_in_words(last.k)}."
+            )
+        else:
+            if summary.application and not summary.application.is_recovered:
+                yield f"{name}: {application_sentences.headline(summary.application, summary)}"
+            if drill.doubts:
+                yield f"{name} is inconclusive, because {literal(series(drill.doubts))}."
+        yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(summary))
 
 
-def conclusive(drills: Sequence[DrillOutcome]) -> list[DrillOutcome]:
-    return [drill for drill in drills if not drill.doubts]
-
-
-def loss_evidence(drills: Sequence[DrillOutcome]) -> list[DrillOutcome]:
-    """Return the drills that lost writes, and the conclusive ones in which a failover lost none."""
-    return [drill for drill in drills if drill.lost or (drill.failovers and not drill.doubts)]
-
-
-def lost_writes(drills: Sequence[DrillOutcome]) -> int:
-    return sum(drill.lost for drill in drills)
+def quorum_in_words(k: int | None) -> str:
+    return "an unknown k" if k is None else f"k={k}"

@@ -6,6 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from orchestration.commands.estimate.report import EstimateRun
+from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.errors import UsageError
 from orchestration.findings.wording import workload
 from orchestration.report.markup import literal
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
 # If two runs differ in one of these, the same k means something else in each.
 MUST_MATCH = ("--followers", "--ack")
+USUAL_RULES = {"quorum", OWN_RULE}
 
 
 class RunClusters(NamedTuple):
@@ -121,21 +124,21 @@ def mismatches(run: RunClusters, reference: RunClusters) -> list[Mismatch]:
     return [Mismatch(run, reference, difference) for difference in min(pairs, key=len)]
 
 
-def join(runs: Sequence[RunClusters]) -> tuple[dict[str, ClusterSpec], list[str]]:
-    """Compare each run with the first chaos run of its engine, or else with its first run.
+def join(runs: Sequence[RunClusters]) -> tuple[ClusterSpec, list[str]]:
+    """Compare each run of one engine with the first chaos run, or else with the first run.
 
     A sweep or search with another acknowledgment level is ignored, with a warning.
 
     Returns:
-        The cluster that the advice on each engine refers to, and a warning for each difference.
+        The cluster that the advice refers to, and a warning for each difference.
 
     Raises:
-        UsageError: Runs of one engine differ in followers, or chaos runs in their level.
+        UsageError: The runs differ in followers, or chaos runs in their level.
     """
-    references: dict[str, RunClusters] = {}
+    first, *others = sorted(runs, key=lambda run: not run.is_chaos)
+    reference = first._replace(specs=first.specs[:1])
     warnings = []
-    for run in sorted(runs, key=lambda run: not run.is_chaos):
-        reference = references.setdefault(run.engine, run._replace(specs=run.specs[:1]))
+    for run in others:
         for mismatch in mismatches(run, reference):
             if mismatch.difference.option not in MUST_MATCH:
                 warnings.append(f"{run.engine}: {mismatch.describe(literal)}. {mismatch.remedy}")
@@ -150,4 +153,21 @@ def join(runs: Sequence[RunClusters]) -> tuple[dict[str, ClusterSpec], list[str]
                     f"The runs of {run.engine} cannot be combined: {mismatch.describe()}. "
                     f"{mismatch.remedy}"
                 )
-    return {engine: run.specs[0] for engine, run in references.items()}, warnings
+    return reference.specs[0], warnings
+
+
+def unusual_options(run: ChaosSummary) -> str:
+    """Return the options that make a run lose more writes than usual, such as ``--after-ack``.
+
+    Zone failures are not unusual: a user who names zones wants them considered.
+    """
+    options = []
+    if run.is_aimed:
+        options.append("--after-ack")
+    if run.follower_failures:
+        options.append("--follower-failures")
+    if run.rule not in USUAL_RULES:
+        options.append(f"--rule {run.rule}")
+    if {fault for outcome in run.outcomes for fault in outcome.outages} == {SILENT_FOLLOWER}:
+        options.append(f"--faults {SILENT_FOLLOWER}")
+    return " ".join(options)

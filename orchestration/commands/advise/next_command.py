@@ -9,9 +9,11 @@ from typing import Final, NamedTuple
 
 from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
-from orchestration.commands.chaos.results import ChaosSummary, counting_condition
+from orchestration.commands.advise.selection import Subject
+from orchestration.commands.advise.summary import UNKNOWN, Advice, Option
+from orchestration.commands.chaos.results import counting_condition
 from orchestration.commands.saturate import next_command as after_search
-from orchestration.commands.saturate.results import SearchRun, summarise
+from orchestration.commands.saturate.results import summarise
 from orchestration.commands.sweep import next_command as after_sweep
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
@@ -28,17 +30,31 @@ TOO_NEAR: Final = "that is too near the limit to decide on this machine"
 LINK_OPTIONS: Final = ("--scenario", "--delay", "--delay-model")
 
 
+def option_to_drill(advice: Advice, engine: str) -> Option | None:
+    """Return the recommended option, or else the smallest synchronous one that may qualify."""
+    for option in advice.recommended_options:
+        if option.engine == engine:
+            return option
+    options = advice.options_of(engine)
+    return next((option for option in options if option.k and option.answer == UNKNOWN), None)
+
+
 class NextRuns(NamedTuple):
     """The runs of one engine, from which further commands are derived."""
 
     ack: str
     quorums: Sequence[int]
-    sweep: Run | None
-    search: SearchRun | None
-    losses: Sequence[ChaosSummary]
+    subject: Subject
+    request: str
+
+    @property
+    def sweep(self) -> Run | None:
+        return self.subject.sweep
 
     def for_failovers(self, k: int) -> str:
-        tested = {outcome.k: (run, outcome) for run in self.losses for outcome in run.outcomes}
+        tested = {
+            outcome.k: (run, outcome) for run in self.subject.chaos for outcome in run.outcomes
+        }
         if k in tested:
             run, outcome = tested[k]
             if outcome.has_too_few_faults:
@@ -57,13 +73,17 @@ class NextRuns(NamedTuple):
             return f"not measured; {self._repeat_sweep('with this k', self._select(self.quorums))}"
         if latency.status == "invalid":
             return f"not measured, because {literal(latency.reason)}"
-        if statistic in latency.shown_ms or not latency.is_quotable:
+        shown_ms = latency.operations.get(self.request, latency).shown_ms
+        if statistic in shown_ms or not latency.is_quotable:
             suggestion = after_sweep.suggest(
                 run, configurations_of(run.rows, run.manifest.ack), needs_p99=statistic == "p99"
             )
             return f"the sweep was distorted; {suggestion.as_clause()}"
         smallest = min(run.rows, key=lambda row: row.headline_ok)
-        factor = SAMPLES_MARGIN * SAMPLES_NEEDED[statistic] / max(smallest.headline_ok, 1)
+        samples: float = smallest.headline_ok
+        if request := latency.operations.get(self.request):
+            samples *= request.ok / max(latency.headline_ok, 1)
+        factor = SAMPLES_MARGIN * SAMPLES_NEEDED[statistic] / max(samples, 1)
         longer = {"--duration": math.ceil(factor * (smallest.measured_s or smallest.duration_s))}
         if latency.trials == 1:  # a requirement needs an interval too
             longer["--trials"] = TRIAL_COUNTS[0]
@@ -77,15 +97,15 @@ class NextRuns(NamedTuple):
     def for_rate(self, k: int, rate_per_s: float) -> str:
         """A search that starts at a rate tests exactly that rate, and so decides it."""
         start = {"--start": rate_per_s}
-        if self.search is None:
+        if (search := self.subject.search) is None:
             custom = self.sweep.manifest.custom if self.sweep else None
             workload = workload_options(custom) if custom else {}
             return self._run("saturate", self.quorums, {**workload, **start})
-        run, summary = self.search.run, summarise(self.search)
+        run, summary = search.run, summarise(search)
         result = next((result for result in summary.results if result.k == k), None)
-        if result and result.found in {"at-least", "unknown"}:
+        if result and (result.limited_by or result.found in {"at-least", "unknown"}):
             return after_search.suggest(run, [result]).as_clause()
-        rates = self.search.goal.search
+        rates = search.goal.search
         if result and rate_per_s < math.ceil(rates.lowest_rate_per_s):
             return ""  # the search would not start there
         if result and rate_per_s == rates.first_rate_per_s:

@@ -1,239 +1,281 @@
 """Joins the latency, data loss and throughput of each write quorum into the advice; pure."""
 
-from __future__ import annotations
-
 import statistics
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
 
 from orchestration import shell
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
-from orchestration.analysis.stats import least_share
-from orchestration.commands.advise.existing import (
-    Estimated,
-    ExistingCluster,
-    drill_warnings,
-    existing_cluster,
-    origin_of,
-)
+from orchestration.commands.advise import existing, observing
+from orchestration.commands.advise.cost import slowest_request
+from orchestration.commands.advise.evidence import LOSS_EVENTS, figure_of
 from orchestration.commands.advise.joining import (
     acks_of,
     clusters_of_benchmark,
     clusters_of_chaos,
     clusters_of_cost,
     join,
+    unusual_options,
     workload_difference,
 )
-from orchestration.commands.advise.next_command import NextRuns
-from orchestration.commands.advise.requirements import (
-    RUN_DRILL,
-    Circumstances,
-    check_requirements,
-    has_only_stale_reads,
-)
+from orchestration.commands.advise.next_command import NextRuns, option_to_drill
+from orchestration.commands.advise.policy import policy_of
+from orchestration.commands.advise.requirements import check_requirements, has_only_stale_reads
+from orchestration.commands.advise.selection import Subject
+from orchestration.commands.advise.stored import origin_of
 from orchestration.commands.advise.summary import (
     MET,
     Advice,
     Conditions,
+    Estimated,
     Option,
     OwnWorkload,
     Sustained,
-    rate_unit_of,
 )
-from orchestration.commands.saturate.results import describe_search_limit, summarise
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
+from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
+from orchestration.engines.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.findings.waiting import doubt_about_wait
 from orchestration.findings.wording import piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
+from orchestration.runs.records import Run, RunHeader
 from orchestration.text import exact, series
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from orchestration.commands.advise.existing import Drill
-    from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
-    from orchestration.commands.estimate.report import EstimateRun
-    from orchestration.commands.saturate.results import SearchRun
-    from orchestration.runs.records import Run, RunHeader
-
-    EngineQuorum = tuple[str, int]
-
-
-USUAL_RULES = {"quorum", OWN_RULE}
 
 
 def advise(
-    sweeps: Sequence[Run],
-    losses: Sequence[ChaosSummary],
-    conditions: Conditions,
-    searches: Sequence[SearchRun] = (),
-    folders: Mapping[str, str] = {},
-    *,
-    estimates: Sequence[EstimateRun] = (),
-    drills: Sequence[Drill] = (),
+    subjects: Sequence[Subject], conditions: Conditions, folders: Mapping[str, str] = {}
 ) -> Advice:
-    """Join the runs by engine and write quorum, and check each k against the requirements.
+    """Check each k of each subject against the requirements. No subject affects another.
 
     Args:
-        folders: the folder of each chaos run, quoted for a shell, by the name of the run.
-        estimates: of engines that have no sweep.
-        drills: of engines that have a sweep or an estimate.
+        folders: the folder of each run, quoted for a shell, by the name of the run.
 
     Raises:
         UsageError: Runs of one engine differ in followers or acknowledgments.
     """
-    timed = [*sweeps, *(search.run for search in searches)]
-    costs: list[Run | EstimateRun] = [*sweeps, *estimates]
-    clusters, mismatches = join(
-        [
-            *map(clusters_of_cost, costs),
-            *(clusters_of_benchmark(search.run) for search in searches),
-            *map(clusters_of_chaos, losses),
-        ]
+    advice = Advice(runs=[], warnings=[], conditions=conditions, options=[], chosen={})
+    for subject in subjects:
+        _Advisor(subject, advice, folders).add_to_advice()
+    unlike = _unlike_costs([subject.sweep for subject in subjects if subject.sweep])
+    return replace(
+        advice,
+        runs=[*dict.fromkeys(advice.runs)],
+        commands=[*dict.fromkeys(advice.commands)],
+        warnings=[*dict.fromkeys([*advice.warnings, *unlike])],
+        options=sorted(advice.options, key=lambda option: (option.engine, option.k)),
     )
-    acks = {engine: str(spec.ack) for engine, spec in clusters.items()}
-    latencies = _latencies(sweeps, acks)
-    tested = {
-        (summary.engine, outcome.k): (outcome, folders.get(summary.run, "FOLDER"))
-        for summary in losses
-        for outcome in summary.outcomes
-    }
-    sustained = _max_throughputs(searches, acks)
-    searched = {engine for engine, _ in sustained}
-    zones = {summary.engine: summary.zones for summary in losses if summary.zones} | {
-        name_of(run): zones
-        for run in timed
-        if (zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower))
-    }
-    workloads = {
-        name_of(run): OwnWorkload(workload(run.manifest), request_noun(run.manifest))
-        for run in timed
-        if run.manifest.custom
-    }
-    doubts = {name_of(run): doubt_about_wait(run.rows) for run in sweeps}
-    existing, cautions = _existing_clusters(costs, drills, losses)
-    waits = _estimated_waits(estimates, acks)
-    drilled = {
-        (name, drill.k)
-        for name, cluster in existing.items()
-        for drill in cluster.drills
-        if drill.k is not None and drill.k <= clusters[name].followers
-    }
-    options = []
-    quorums = sorted({*latencies, *tested, *sustained, *waits, *drilled})
-    for at in quorums:
-        name, k = at
-        cluster, wait = existing.get(name), waits.get(at)
-        latency, added_ms = latencies.get(at, (None, wait.wait_ms["p50"] if wait else None))
-        outcome, folder = tested.get(at, (None, ""))
-        option = Option(
-            engine=name,
+
+
+class _Advisor:
+    """Sorts the results of one subject by k, and fills in its entries of the advice."""
+
+    def __init__(self, subject: Subject, advice: Advice, folders: Mapping[str, str]) -> None:
+        self._subject, self._advice, self._folders = subject, advice, folders
+        self._cluster = existing.existing_cluster(subject)
+        self._followers, self._ack, self._mismatches = _common_cluster(subject)
+        self._latencies = _latencies(subject, self._ack)
+        self._request = slowest_request(self._latencies.values())
+        self._waits = _estimated_waits(subject, self._ack)
+        self._rates = _max_throughputs(subject, self._ack)
+        self._chaos = {
+            outcome.k: (run.run, outcome) for run in subject.chaos for outcome in run.outcomes
+        }
+
+    def add_to_advice(self) -> None:
+        subject, advice, engine = self._subject, self._advice, self._subject.engine
+        self._describe_runs()
+        self._describe_cluster()
+        quorums = self._quorums()
+        unchecked = replace(advice, options=[*map(self._option, quorums)])
+        next_runs = NextRuns(self._ack, quorums, subject, self._request)
+        doubt = doubt_about_wait(subject.sweep.rows) if subject.sweep else None
+        options = [
+            check_requirements(option, unchecked, next_runs, doubt) for option in unchecked.options
+        ]
+        advice.options.extend(options)
+        if met := [option.k for option in options if option.answer == MET]:
+            advice.chosen[engine] = met[0]
+        elif promising := [option.k for option in options if option.lacks_only_failovers]:
+            advice.provisional[engine] = promising[0]
+        if self._cluster:
+            url = self._cluster.url
+            if option := option_to_drill(advice, engine):
+                url = runbook_of(policy_of(option, advice)).drill_url or url
+            command = existing.drill_command(subject, url)
+            advice.existing[engine] = replace(self._cluster, drill_command=command)
+
+    def _describe_runs(self) -> None:
+        subject, advice = self._subject, self._advice
+        others: list[ChaosSummary | RunHeader] = [*subject.chaos]
+        advice.warnings.extend([*existing.drill_warnings(subject), *subject.warnings])
+        if estimate := subject.estimate:
+            others.append(estimate)
+            advice.warnings.extend(map(literal, [*estimate.notes, *estimate.estimate.warnings]))
+        advice.warnings.extend([*_fault_warnings(subject.chaos), *self._mismatches])
+        others += [drill.manifest for drill in subject.drills]
+        commands = [(run.manifest.run, _command_of(run)) for run in _benchmarks(subject)]
+        commands += [(run.run, run.command) for run in others]
+        advice.runs.extend(name for name, _ in commands)
+        advice.commands.extend(shell.join(command) for _, command in commands if command)
+        advice.repeat_commands[subject.engine] = _repeat_commands(subject, self._ack)
+        if subject.skipped_losses:
+            advice.skipped_losses[subject.engine] = subject.skipped_losses
+
+    def _describe_cluster(self) -> None:
+        subject, advice, engine = self._subject, self._advice, self._subject.engine
+        if self._cluster:
+            advice.existing[engine] = self._cluster
+        for chaos in subject.chaos:
+            advice.fault_settings[engine] = chaos.settings
+            if chaos.zones:
+                advice.zones[engine] = chaos.zones
+        for run in _benchmarks(subject):
+            if zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower):
+                advice.zones[engine] = zones
+            if run.manifest.custom:
+                own = OwnWorkload(workload(run.manifest), request_noun(run.manifest))
+                advice.workloads[engine] = own
+        if subject.sweep:
+            manifest = subject.sweep.manifest
+            advice.settings[engine] = [*manifest.cluster.assignments]
+            advice.requests[engine] = self._request
+            if manifest.follower_names:
+                advice.follower_names[engine] = manifest.follower_names
+            if manifest.left_out_names:
+                advice.left_out_names[engine] = manifest.left_out_names
+
+    def _quorums(self) -> list[int]:
+        quorums = {*self._latencies, *self._waits, *self._rates, *self._chaos}
+        if self._cluster and self._followers:
+            drilled = {seen.k for seen in self._cluster.observations if seen.k is not None}
+            quorums |= {k for k in drilled if k <= self._followers}
+            if quorums and self._subject.cost is None:
+                needs_majority = recorded_engine(self._subject.engine).needs_majority
+                quorums.add(majority_quorum(self._followers) if needs_majority else 1)
+        return sorted(quorums)
+
+    def _option(self, k: int) -> Option:
+        subject, conditions = self._subject, self._advice.conditions
+        latency, wait = self._latencies.get(k), self._waits.get(k)
+        chaos_run, outcome = self._chaos.get(k, ("", None))
+        observations = [*observing.of_guarantees(self._followers, k)]
+        if subject.sweep and latency:
+            observations += observing.of_sweep(subject.sweep.manifest.run, latency, self._request)
+        sustained = None
+        if subject.search and (result := self._rates.get(k)):
+            observations += observing.of_search(subject.search.run.manifest.run, result)
+            sustained = _sustained(subject.search.goal.objective, result)
+        if outcome:
+            observations += observing.of_chaos(
+                chaos_run, outcome, conditions.failures_per_year, is_stand_in=bool(self._cluster)
+            )
+        if self._cluster:
+            observations += [seen for seen in self._cluster.observations if seen.k == k]
+        events = figure_of(observations, LOSS_EVENTS)
+        return Option(
+            engine=subject.engine,
             k=k,
-            followers=clusters[name].followers,
+            followers=self._followers,
             latency=latency,
-            added_ms=added_ms,
+            added_ms=wait.wait_ms["p50"] if wait else _added_ms(latency),
             outcome=outcome,
-            loss_events=_loss_events(outcome, conditions.failures_per_year),
+            loss_events=events.interval if events else None,
             writes_lost=_writes_lost(outcome, conditions.writes_per_s),
             is_scaled=conditions.writes_per_s is not None,
-            sustained=sustained.get(at),
-            folder=folder,
+            sustained=sustained,
+            folder=self._folders.get(chaos_run, "FOLDER") if outcome else "",
             estimated=wait,
-            drills=[drill for drill in (cluster.drills if cluster else ()) if drill.k == k],
+            drills=[*existing.outcomes_at(k, subject.drills)],
+            observations=observations,
         )
-        next_runs = NextRuns(
-            ack=acks[name],
-            quorums=[quorum for engine, quorum in quorums if engine == name],
-            sweep={name_of(run): run for run in sweeps}.get(name),
-            search={name_of(search.run): search for search in searches}.get(name),
-            losses=[summary for summary in losses if summary.engine == name],
-        )
-        circumstances = Circumstances(
-            zones=zones.get(name, {}),
-            rate_unit=rate_unit_of(workloads.get(name)),
-            doubt=doubts.get(name),
-            cluster=cluster,
-            is_searched=name in searched,
-            why_test=_why_test(name, cluster, losses, next_runs.for_failovers(k)),
-            next_runs=next_runs,
-        )
-        options.append(check_requirements(option, conditions, circumstances))
-    others: list[ChaosSummary | RunHeader] = [
-        *losses,
-        *estimates,
-        *(drill.manifest for drill in drills),
-    ]
-    commands = [*map(_command_of, timed), *(run.command for run in others)]
-    cautions += [literal(warning) for run in estimates for warning in run.estimate.warnings]
-    chosen: dict[str, int] = {}
-    for option in options:
-        if option.answer == MET:
-            chosen.setdefault(option.engine, option.k)
-    return Advice(
-        runs=list(dict.fromkeys([run.manifest.run for run in timed] + [run.run for run in others])),
-        warnings=list(
-            dict.fromkeys(
-                [*cautions, *_fault_warnings(losses), *mismatches, *_unlike_costs(sweeps)]
-            )
-        ),
-        conditions=conditions,
-        options=options,
-        chosen=chosen,
-        zones=zones,
-        settings={name_of(run): [*run.manifest.cluster.assignments] for run in sweeps},
-        fault_settings={summary.engine: summary.settings for summary in losses},
-        commands=list(dict.fromkeys(shell.join(command) for command in commands if command)),
-        follower_names={
-            name_of(run): names for run in sweeps if (names := run.manifest.follower_names)
-        },
-        left_out_names={
-            name_of(run): names for run in sweeps if (names := run.manifest.left_out_names)
-        },
-        repeat_commands=_repeat_commands(sweeps, losses, acks),
-        workloads=workloads,
-        existing=existing,
+
+
+def _benchmarks(subject: Subject) -> list[Run]:
+    runs = [subject.sweep, subject.search.run if subject.search else None]
+    return [run for run in runs if run]
+
+
+def _common_cluster(subject: Subject) -> tuple[int, str, list[str]]:
+    """Return the number of followers, the acknowledgment level, and how the runs differ."""
+    clusters = [*map(clusters_of_chaos, subject.chaos)]
+    if subject.cost:
+        clusters.append(clusters_of_cost(subject.cost))
+    if subject.search:
+        clusters.append(clusters_of_benchmark(subject.search.run))
+    if not clusters:
+        # A drill can begin while a follower is still down after the previous one.
+        seen = (drill.manifest.revealed.followers or 0 for drill in subject.drills)
+        return max(seen, default=0), "", []
+    spec, mismatches = join(clusters)
+    return spec.followers, spec.ack, mismatches
+
+
+def _latencies(subject: Subject, ack: str) -> dict[int, Configuration]:
+    if subject.sweep is None:
+        return {}
+    configurations = configurations_of(subject.sweep.rows, subject.sweep.manifest.ack)
+    return {result.k: result for result in configurations if result.ack == ack}
+
+
+def _added_ms(latency: Configuration | None) -> float | None:
+    """Return what k adds to the median of the smallest k. Only k=0 is known to add nothing."""
+    if latency is None:
+        return None
+    if latency.k == 0:
+        return None if latency.response_ms.p50 is None else 0.0
+    return latency.cost_ms.p50 if latency.cost_ms else None
+
+
+def _estimated_waits(subject: Subject, ack: str) -> dict[int, Estimated]:
+    if subject.estimate is None or subject.estimate.estimate.ack != ack:
+        return {}
+    quorums = subject.estimate.estimate.quorums
+    waits = {wait.k: Estimated(ack, wait.wait_ms, wait.hangs) for wait in quorums}
+    return waits | {0: Estimated(ack, dict.fromkeys(quorums[0].wait_ms, 0.0))}
+
+
+def _max_throughputs(subject: Subject, ack: str) -> dict[int, QuorumResult]:
+    if subject.search is None or ack not in acks_of(subject.search.run):
+        return {}
+    return {result.k: result for result in summarise(subject.search).results}
+
+
+def _sustained(objective: str, result: QuorumResult) -> Sustained:
+    return Sustained(
+        objective=objective,
+        found=result.found,
+        rate=result.rate,
+        next_rate=result.next_rate,
+        why=result.reason or describe_search_limit(result),
+        limited_by=result.limited_by,
     )
 
 
-def _existing_clusters(
-    costs: Sequence[Run | EstimateRun], drills: Sequence[Drill], losses: Sequence[ChaosSummary]
-) -> tuple[dict[str, ExistingCluster], list[str]]:
-    """Return the user's cluster of each engine that has one, and warnings about its drills."""
-    clusters: dict[str, ExistingCluster] = {}
-    warnings: list[str] = []
-    for cost in costs:
-        origin = origin_of(cost)
-        of_engine = [drill for drill in drills if drill.origin.engine == origin.engine]
-        # The results of `chaos --attach` are no simulation, and need no drill beside them.
-        has_chaos = any(run.engine == origin.engine and run.cluster.attached for run in losses)
-        if of_engine or (origin.url and not has_chaos):
-            clusters[origin.engine] = existing_cluster(cost, of_engine)
-            warnings += drill_warnings(origin, of_engine)
-    return clusters, warnings
+def _repeat_commands(subject: Subject, measured: str) -> dict[str, list[str]]:
+    """Return the commands that repeat the runs with each other acknowledgment level."""
+    commands = [run.command for run in subject.chaos]
+    if subject.sweep:
+        commands.insert(0, _command_of(subject.sweep))
+    return {
+        ack: [*dict.fromkeys(_with_ack(command, ack) for command in commands if command)]
+        for ack in recorded_engine(subject.engine).acks
+        if ack != measured
+    }
 
 
-def _estimated_waits(
-    estimates: Sequence[EstimateRun], acks: Mapping[str, str]
-) -> dict[EngineQuorum, Estimated]:
-    waits = {}
-    for run in estimates:
-        name, ack, quorums = origin_of(run).engine, run.estimate.ack, run.estimate.quorums
-        if ack == acks[name]:
-            waits[name, 0] = Estimated(ack, dict.fromkeys(quorums[0].wait_ms, 0.0))
-            waits |= {(name, wait.k): Estimated(ack, wait.wait_ms, wait.hangs) for wait in quorums}
-    return waits
-
-
-def _why_test(
-    name: str, cluster: ExistingCluster | None, losses: Sequence[ChaosSummary], untested: str
-) -> str:
-    """Return why a k needs a failover test of its own; empty if its guarantees are enough."""
-    if cluster and any(drill.lost and drill.k for drill in cluster.drills):
-        return f"a drill lost writes despite synchronous replication; {RUN_DRILL}"
-    return untested if any(summary.engine == name or not cluster for summary in losses) else ""
+def _with_ack(command: Sequence[str], ack: str) -> str:
+    if shell.value_of(command, "--attach"):
+        return shell.join(command)  # the deployment's own settings decide
+    changes: dict[str, object] = {"--ack": ack}
+    if ack == "majority":  # which is only one k
+        changes["--k"] = None
+    remaining = [word for word in command if word != "--durable"]
+    return shell.join(shell.with_options(remaining, changes))
 
 
 def _command_of(run: Run) -> list[str]:
@@ -249,136 +291,32 @@ def _command_of(run: Run) -> list[str]:
 def _unlike_costs(sweeps: Sequence[Run]) -> list[str]:
     """Warn if the latencies of several engines were measured under different loads."""
     warnings = [
-        f"The latencies of {name_of(run)} and {name_of(sweeps[0])} are not comparable. "
-        f"{name_of(run)}: {literal(difference)}."
+        f"The latencies of {origin_of(run).engine} and {origin_of(sweeps[0]).engine} are not "
+        f"comparable. {origin_of(run).engine}: {literal(difference)}."
         for run in sweeps[1:]
         if (difference := workload_difference(run, sweeps[0]))
     ]
-    rates = {name_of(run): run.manifest.settings.rate_per_s for run in sweeps}
+    rates = {origin_of(run).engine: run.manifest.settings.rate_per_s for run in sweeps}
     if any(run.manifest.pilot for run in sweeps) and len({*filter(None, rates.values())}) > 1:
         each = series(f"{exact(rate)}/s on {name}" for name, rate in rates.items() if rate)
         warnings.append(f"Because of a pilot, the sweeps ran at different rates: {each}.")
     return warnings
 
 
-def _repeat_commands(
-    sweeps: Sequence[Run], losses: Sequence[ChaosSummary], acks: Mapping[str, str]
-) -> dict[str, dict[str, list[str]]]:
-    """By engine, and by each of its other acks, the commands that repeat the runs with that ack."""
-    runs = [(name_of(run), _command_of(run)) for run in sweeps]
-    runs += [(summary.engine, summary.command) for summary in losses]
-    return {
-        name: {
-            ack: list(
-                dict.fromkeys(
-                    _with_ack(command, ack)
-                    for engine, command in runs
-                    if engine == name and command
-                )
-            )
-            for ack in recorded_engine(name).acks
-            if ack != measured
-        }
-        for name, measured in acks.items()
-    }
-
-
-def _with_ack(command: Sequence[str], ack: str) -> str:
-    if any(word.partition("=")[0] == "--attach" for word in command):
-        return shell.join(command)  # the deployment's own settings decide
-    dropped = dict.fromkeys(["--k"] * (ack == "majority"))  # a majority is only one k
-    remaining = [word for word in command if word != "--durable"]
-    return shell.join(shell.with_options(remaining, {**dropped, "--ack": ack}))
-
-
-def name_of(run: Run) -> str:
-    return run.manifest.cluster.engine
-
-
-def unusual_options(losses: ChaosSummary) -> str:
-    """Return the options that make a run lose more writes than usual, such as ``--after-ack``.
-
-    Zone failures are not unusual: a user who names zones wants them considered.
-    """
-    rule = "" if losses.rule in USUAL_RULES else f"--rule {losses.rule}"
-    follower_failures = "--follower-failures" * bool(losses.follower_failures)
-    faults = {fault for outcome in losses.outcomes for fault in outcome.outages}
-    no_failover = f"--faults {SILENT_FOLLOWER}" * (faults == {SILENT_FOLLOWER})
-    return " ".join(
-        filter(None, ["--after-ack" * losses.is_aimed, follower_failures, rule, no_failover])
-    )
-
-
-def _latencies(
-    sweeps: Sequence[Run], acks: Mapping[str, str]
-) -> dict[EngineQuorum, tuple[Configuration, float | None]]:
-    """Return the latency of each k, and what it adds to the median of the smallest k."""
-    latencies: dict[EngineQuorum, tuple[Configuration, float | None]] = {}
-    for run in sweeps:
-        name = name_of(run)
-        configurations = [
-            configuration
-            for configuration in configurations_of(run.rows, run.manifest.ack)
-            if configuration.ack == acks[name]
-        ]
-        smallest_k = min((configuration.k for configuration in configurations), default=0)
-        latencies |= {
-            (name, configuration.k): (configuration, _added_ms(configuration, smallest_k))
-            for configuration in configurations
-        }
-    return latencies
-
-
-def _added_ms(configuration: Configuration, smallest_k: int) -> float | None:
-    if configuration.k == smallest_k:
-        return None if configuration.response_ms.p50 is None else 0.0
-    return configuration.cost_ms.p50 if configuration.cost_ms else None
-
-
-def _max_throughputs(
-    searches: Sequence[SearchRun], acks: Mapping[str, str]
-) -> dict[EngineQuorum, Sustained]:
-    return {
-        (name_of(search.run), result.k): Sustained(
-            objective=search.goal.objective,
-            found=result.found,
-            rate=result.rate,
-            next_rate=result.next_rate,
-            why=result.reason or describe_search_limit(result),
-        )
-        for search in searches
-        if acks[name_of(search.run)] in acks_of(search.run)
-        for result in summarise(search).results
-    }
-
-
-def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
+def _fault_warnings(runs: Sequence[ChaosSummary]) -> list[str]:
     warnings = [
         f"{summary.engine}: {literal(summary.run)} used unusual faults ({unusual}), so its data "
         "loss may not be typical."
-        for summary in losses
+        for summary in runs
         if (unusual := unusual_options(summary))
     ]
     warnings += [
         f"{summary.engine}: k={outcome.k} lost no acknowledged write, but {outcome.why[0]}."
-        for summary in losses
+        for summary in runs
         for outcome in summary.outcomes
         if has_only_stale_reads(outcome)
     ]
     return warnings
-
-
-def _loss_events(
-    outcome: QuorumOutcome | None, failures_per_year: float
-) -> tuple[float, float] | None:
-    """Return the bounds on the yearly number of failovers with data loss."""
-    if outcome is None or outcome.losing_share_at_most is None:
-        return None
-    least = least_share(outcome.losing, outcome.faults)
-    # Any failure may lose writes: at k=0 that depends on the user's network, and at other k some
-    # writes were lost without a known fault.
-    most = 1.0 if outcome.k == 0 or outcome.unattributed else outcome.losing_share_at_most
-    return failures_per_year * least, failures_per_year * most
 
 
 def _writes_lost(

@@ -1,22 +1,21 @@
 """The content of ``advice.json``; docs/reference/run-files.md explains each field."""
 
-from __future__ import annotations
+from datetime import datetime
 
 import msgspec
 
-from orchestration.commands.advise.existing import (
-    DrillOutcome,
-    Estimated,
-    ExistingCluster,
-    loss_evidence,
-)
+from orchestration.commands.advise.evidence import LOST, Figure, Observation, Source, figure_of
 from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.saturate.results import SearchOutcome
 from orchestration.config.requirements import Requirement
+from orchestration.engines.revealed import Revealed
 from orchestration.findings.configurations import Configuration
 from orchestration.text import plural
 
 MET, MISSED, UNKNOWN = "met", "missed", "unknown"
+# 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
+TIGHT_LOSS_BOUND = 0.055
 
 
 class Conditions(msgspec.Struct, frozen=True, kw_only=True):
@@ -35,10 +34,65 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
     rate: float | None
     next_rate: float | None
     why: str
+    limited_by: str = ""
+
+
+class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of one drill. ``lowers_k`` is true if k was lower after an outage than before."""
+
+    run: str
+    k: int | None
+    failovers: int
+    losing_failovers: int
+    lost: int
+    downtimes_s: list[float]
+    downtime_at_most_s: float | None
+    application: ApplicationResult | None
+    doubts: list[str]
+    began_at: datetime
+    trigger: str
+    client_setting: str
+    lowers_k: bool
+
+    @property
+    def is_recovered(self) -> bool:
+        return not self.application or self.application.is_recovered
+
+
+class Estimated(msgspec.Struct, frozen=True):
+    """How long commits would wait at one k, according to ``quorumeter estimate``."""
+
+    ack: str
+    wait_ms: dict[str, float | None]
+    hangs: bool = False
+
+
+class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
+    """The user's cluster.
+
+    Attributes:
+        is_by_priority: whether the sweep waited for particular followers, not for the fastest.
+        drills: all of its drills, including those with an unknown k, like their ``observations``.
+        url: as in `Policy`, like ``readings``.
+    """
+
+    manager: str
+    is_by_priority: bool
+    drills: list[DrillOutcome]
+    drill_command: str
+    url: str
+    readings: list[Revealed]
+    observations: list[Observation]
 
 
 class Option(msgspec.Struct, frozen=True, kw_only=True):
-    """One write quorum. ``outcome`` has its results in chaos runs."""
+    """One write quorum.
+
+    Attributes:
+        outcome: its results in a chaos run.
+        protection: the answer to whether it prevents data loss, whatever the user requires.
+        lacks_only_failovers: whether more failovers without loss would make every answer "met".
+    """
 
     engine: str
     k: int
@@ -55,6 +109,26 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     folder: str = ""
     estimated: Estimated | None = None
     drills: list[DrillOutcome] = []
+    observations: list[Observation] = []
+    protection: str = UNKNOWN
+    lacks_only_failovers: bool = False
+
+    def figure(self, quantity: str) -> Figure | None:
+        return figure_of(self.observations, quantity)
+
+    @property
+    def drilled(self) -> list[Observation]:
+        return [seen for seen in self.observations if seen.source is Source.DRILL]
+
+    @property
+    def is_drilled(self) -> bool:
+        """Whether a drill has shown if this k loses data."""
+        return figure_of(self.drilled, LOST) is not None
+
+    @property
+    def is_loss_bound_tight(self) -> bool:
+        bound = self.outcome.losing_share_at_most if self.outcome else None
+        return bound is not None and bound <= TIGHT_LOSS_BOUND
 
     @property
     def ack(self) -> str:
@@ -64,7 +138,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_tested(self) -> bool:
-        return bool(self.outcome or loss_evidence(self.drills))
+        return self.figure(LOST) is not None
 
     @property
     def answer(self) -> str:
@@ -97,6 +171,9 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     repeat_commands: dict[str, dict[str, list[str]]] = {}
     workloads: dict[str, OwnWorkload] = {}
     existing: dict[str, ExistingCluster] = {}
+    requests: dict[str, str] = {}
+    provisional: dict[str, int] = {}
+    skipped_losses: dict[str, list[str]] = {}
 
     def options_of(self, engine: str) -> list[Option]:
         return [option for option in self.options if option.engine == engine]
@@ -110,15 +187,16 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_open(self) -> bool:
         """Whether another run may show that a further k meets all requirements."""
-        return any(option.answer == UNKNOWN for option in self.options)
+        return not self.options or any(option.answer == UNKNOWN for option in self.options)
 
     @property
     def has_several_engines(self) -> bool:
-        return len({option.engine for option in self.options}) > 1
+        return len({option.engine for option in self.options} | {*self.existing}) > 1
 
     @property
-    def chosen_options(self) -> list[Option]:
-        return [option for option in self.options if self.chosen.get(option.engine) == option.k]
+    def recommended_options(self) -> list[Option]:
+        quorums = self.provisional | self.chosen
+        return [option for option in self.options if quorums.get(option.engine) == option.k]
 
     @property
     def rate_needed(self) -> float | None:

@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from orchestration import shell
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos import report as chaos_report
 from orchestration.commands.chaos import results as chaos
@@ -30,6 +29,7 @@ from orchestration.commands.sweep.results import summarise
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import MachineUse, Run, read_run
+from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.report import simulated, simulated_search
 
 RECORDED = Path(__file__).with_name("recorded")

@@ -22,13 +22,13 @@ from rich.console import Console
 
 from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
-from orchestration.commands.advise import report as advise_report
 from orchestration.commands.advise.command import run
+from orchestration.commands.advise.decision import decide
 from orchestration.commands.advise.memo import UNKNOWN_COST
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.summary import Conditions
+from orchestration.commands.advise.tables import loss_events, tables
 from orchestration.commands.chaos import report as chaos_report
 from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
 from orchestration.commands.saturate.report import read as read_search
@@ -42,6 +42,7 @@ from orchestration.findings.configurations import configurations_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
+from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.report.simulated import sweep, write_run
@@ -87,7 +88,7 @@ def advice(require="", faults=60, **known):
 
 
 def columns(advised):
-    return [column for table in advise_report.tables(advised) for column in table.columns]
+    return [column for table in tables(advised) for column in table.columns]
 
 
 def test_without_requirements_the_smallest_k_without_data_loss_is_chosen():
@@ -152,7 +153,7 @@ def test_smallest_k_that_meets_the_requirements_is_chosen():
     assert advised.chosen == {"kv": 2}
     assert [option.answer for option in advised.options] == ["missed", "missed", "met", "missed"]
     assert advice("p99<0.001ms").chosen == {}
-    assert advise_report.sentence(advice("p99<0.001ms")) == "No k meets p99<0.001ms."
+    assert decide(advice("p99<0.001ms")).headline == "No k meets p99<0.001ms."
 
 
 def test_too_few_faults_leave_a_requirement_open_and_say_how_many_are_needed():
@@ -255,7 +256,7 @@ def test_zero_losses_at_k0_are_no_promise():
     demand = KNOWN | {"requirements": parse("loss_events/yr<0.1", "--require")}
     advised = advise(*runs, Conditions(**demand))
     assert (advised.chosen, advised.options[0].answer) == ({"kv": 1}, "unknown")
-    shown = [advise_report.loss_events(option) for option in advised.options[:2]]
+    shown = [loss_events(option) for option in advised.options[:2]]
     assert shown == ["depends on replication lag", "at most 0.02"]
 
 
@@ -353,7 +354,7 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
     next_rate = advised.options[1].sustained.next_rate if advised.options[1].sustained else None
     assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
     none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
-    assert advise_report.sentence(none) == "No k meets p99<0.001ms and sustains 2,000 writes/s."
+    assert decide(none).headline == "No k meets p99<0.001ms and sustains 2,000 writes/s."
     assert document(none, "").judgements[0].tone == "bad"
 
 
@@ -582,7 +583,7 @@ def test_memo_marks_a_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
     advised = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
-    assert advise_report.tables(advised)[2].rows[1][1].endswith("?")
+    assert tables(advised)[2].rows[1][1].endswith("?")
     assert "--kills 60`" in memo_of(advised)["Not tested"]
 
 
@@ -729,7 +730,7 @@ def test_added_p99_is_marked_without_a_valid_p99_of_the_baseline():
             service_ms = structs.replace(row.service_ms, p99=row.response_ms.p99 / 2)
             example.rows[index] = structs.replace(row, service_ms=service_ms)
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
-    assert advise_report.tables(advised)[2].rows[1][1].endswith("*")
+    assert tables(advised)[2].rows[1][1].endswith("*")
 
 
 ZONED = parse_links("a=1:2,b=3:4", "--delay")

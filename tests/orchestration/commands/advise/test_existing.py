@@ -15,12 +15,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from orchestration.cli.main import run
-from orchestration.commands.advise.command import _read_drill
-from orchestration.commands.advise.existing import Drill
-from orchestration.commands.advise.report import tables
+from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.results import advise, unusual_options
+from orchestration.commands.advise.stored import Drill, read_drill
 from orchestration.commands.advise.summary import Conditions
+from orchestration.commands.advise.tables import tables
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill import records
 from orchestration.commands.drill.summary import ApplicationResult
@@ -29,6 +28,7 @@ from orchestration.config.links import parse_links
 from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import Attached, ClusterSpec, Local
 from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.test_advise import KNOWN, run_with_losses, write_losses
 from tests.orchestration.commands.chaos.test_chaos import changed_plan
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
@@ -168,7 +168,7 @@ def test_local_failovers_are_never_the_users_downtime(reports, answer):
 )
 def test_applications_downtime_counts(reports, is_recovered, limit, expected):
     sweep = read_run(reports.root / reports.sweep())
-    manifest, summary = _read_drill(reports.root / reports.drill(1, 21))
+    manifest, summary, _ = read_drill(reports.root / reports.drill(1, 21))
     application = ApplicationResult(
         downtime_s=32.4,
         downtime_at_most_s=32.4 if is_recovered else None,
@@ -187,7 +187,7 @@ def test_applications_downtime_counts(reports, is_recovered, limit, expected):
 
 def test_inconclusive_drill_does_not_show_that_the_application_fails_to_recover(reports):
     sweep = read_run(reports.root / reports.sweep())
-    manifest, summary = _read_drill(reports.root / reports.drill(1, is_final=False))
+    manifest, summary, _ = read_drill(reports.root / reports.drill(1, is_final=False))
     application = ApplicationResult(downtime_s=32.4, is_recovered=False, errors=25)
     drills = [Drill(manifest, replace(summary, application=application))]
     downtime = memo_of(advise([sweep], [], Conditions(**KNOWN), drills=drills)).results["Downtime"]
@@ -196,7 +196,7 @@ def test_inconclusive_drill_does_not_show_that_the_application_fails_to_recover(
 
 
 def test_downtime_of_rare_requests_is_only_a_lower_bound(sweep_and_drill):
-    sweep, (manifest, summary) = sweep_and_drill
+    sweep, (manifest, summary, _) = sweep_and_drill
     application = ApplicationResult(
         downtime_s=22, downtime_at_most_s=45, is_recovered=True, errors=2
     )
@@ -225,7 +225,7 @@ def test_one_drill_does_not_make_a_quorum_safe(sweep_and_drill):
 @pytest.mark.parametrize("doubt", [{"skipped_hosts": ["refused"]}, {"longest_pause_s": 35.0}])
 def test_outage_is_unknown_if_the_drills_own_requirement_would_be(reports, doubt):
     sweep = read_run(reports.root / reports.sweep())
-    manifest, summary = _read_drill(reports.root / reports.drill(1, 21))
+    manifest, summary, _ = read_drill(reports.root / reports.drill(1, 21))
     drills = [Drill(manifest, replace(summary, **doubt))]
     required = Conditions(**KNOWN | {"requirements": parse("outage<30s", "--require")})
     assert advise([sweep], [], required, drills=drills).options[1].answer == "unknown"
@@ -354,14 +354,14 @@ def test_damaged_runs_are_skipped(reports, answer):
 @pytest.fixture(scope="module")
 def sweep_and_drill(tmp_path_factory):
     reports = Reports(tmp_path_factory.mktemp("reports"))
-    return read_run(reports.root / reports.sweep()), _read_drill(reports.root / reports.drill(1))
+    return read_run(reports.root / reports.sweep()), read_drill(reports.root / reports.drill(1))
 
 
 @settings(max_examples=40, deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 2), st.booleans(), st.booleans()), max_size=4))
 def test_choice_follows_a_simple_model(sweep_and_drill, cases):
     """Any loss rules out its k. After a synchronous loss, only a conclusive drill supports a k."""
-    sweep, (manifest, summary) = sweep_and_drill
+    sweep, (manifest, summary, _) = sweep_and_drill
     drills = [
         Drill(
             replace(manifest, revealed=replace(manifest.revealed, quorum=k)),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestration.commands.advise.requirements import leaving_zone
+from orchestration.commands.advise.policy import leaving_zone
 from orchestration.engines.registry import find
 from tests.orchestration.commands.advise.test_advise import advice
 from tests.orchestration.engines.runbooks.memos import advice_for

@@ -13,7 +13,8 @@ import pytest
 from orchestration.analysis.links import same_links
 from orchestration.commands.advise import command as advise_command
 from orchestration.commands.advise import report as advise_report
-from orchestration.commands.advise.results import advise
+from orchestration.commands.advise.selection import select
+from orchestration.commands.advise.stored import read_all
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.compare import command as compare_command
 from orchestration.commands.compare import report as compare_report
@@ -30,6 +31,7 @@ from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ExitCode, UsageError
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
+from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.test_advise import losses
 from tests.orchestration.report import media, simulated, simulated_custom, simulated_search
 from tests.orchestration.report.simulated_custom import (
@@ -382,12 +384,12 @@ def test_advice_does_not_join_the_costs_of_different_workloads(tmp_path):
     goal = simulated_search.goal()
     rows = simulated_search.rows(goal, simulated_search.STORES)
     search = simulated_search.write_run(tmp_path / "saturate" / "3", goal, rows)
-    runs, skipped = advise_command._newest(tmp_path)
-    assert [run.manifest.custom.name for run in runs.sweeps] == ["checkout.py"]
-    assert runs.searches == []
-    assert ["workload" in why for why in skipped.values()] == [True, True]
+    (subject,), skipped = select(read_all(tmp_path)[0], is_named=False)
+    assert subject.sweep.manifest.custom.name == "checkout.py"
+    assert subject.search is None
+    assert ["workload" in obstacle.clause for obstacle in skipped.values()] == [True, True]
     conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=())
-    with pytest.raises(UsageError, match="cannot be combined with the sweep"):
+    with pytest.raises(UsageError, match="with the workload and the cluster of the sweep"):
         advise_command.run([custom, search], tmp_path, conditions, is_quiet=True, is_json=False)
 
 

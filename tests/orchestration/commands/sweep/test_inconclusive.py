@@ -11,7 +11,6 @@ from orchestration.analysis.stats import effect_of
 from orchestration.commands import engines
 from orchestration.commands.advise import memo
 from orchestration.commands.advise.cost import main_cost
-from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.compare.results import compare
 from orchestration.commands.saturate.results import effect_on_rate
@@ -22,6 +21,7 @@ from orchestration.findings.waiting import doubt_about_wait
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.runner.index import find_runs
 from orchestration.runs.records import OperationRow, TrialRow
+from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.test_advise import KNOWN, losses
 from tests.orchestration.commands.sweep.test_custom_reports import reported
 from tests.orchestration.report import simulated
@@ -108,7 +108,7 @@ def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
     assert find_runs(tmp_path)[0].doubt == summary.doubt
     advice = advise([run], [losses(10)], Conditions(**KNOWN))
     assert bool(main_cost(advice.options[1], advice).mark) is is_noisy
-    assert (" ms" in memo.results(advice.options[1], advice)[0].value) is not is_noisy
+    assert (" ms" in next(memo.results(advice)).value) is not is_noisy
     assert ("noisy" in engines.sentence(engines.compare_engines([run]))) is is_noisy
     assert compare(run, run).configurations[1].figures["p50"].is_noisy is is_noisy
 

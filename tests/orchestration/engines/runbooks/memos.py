@@ -11,10 +11,10 @@ import msgspec
 from orchestration.analysis.links import Link
 from orchestration.commands.advise.report import document, memo_text
 from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 

@@ -1,0 +1,88 @@
+"""The chart of the advice: the latency that each k adds, beside the data loss that remains."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from orchestration.commands.advise.cost import main_cost
+from orchestration.commands.advise.evidence import (
+    LOST,
+    Source,
+)
+from orchestration.commands.advise.tables import (
+    added_column,
+    cautions_of,
+    label_of,
+    losing_failovers,
+    metric_of,
+)
+from orchestration.report import charts as report_charts
+from orchestration.report.charts import BLUE, VERMILLION
+from orchestration.text import (
+    count,
+)
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from orchestration.commands.advise.summary import Advice, Option
+
+
+def draw_frontier(advice: Advice, footnote: str) -> Figure:
+    options = advice.options
+    costs = [main_cost(option, advice) for option in options]
+    is_forced = any(
+        option.outcome and option.outcome.forced > option.outcome.losing for option in options
+    )
+    legend = []
+    if cautions_of(costs):
+        legend.append("Hollow bars are doubtful.")
+    if is_forced:
+        legend.append("Pale bars are forced promotions, which risked data loss.")
+    width, height = report_charts.MAIN_SIZE_INCHES
+    with report_charts.style():
+        figure = report_charts.new_figure(
+            "Cost and data loss",
+            " ".join(legend),
+            footnote,
+            (width, max(height, 0.4 * len(options))),
+        )
+        grid = {"left": 0.17, "right": 0.98, "top": 0.76, "wspace": 0.08}
+        latency, loss = figure.subplots(1, 2, sharey=True, gridspec_kw=grid)
+        bars = latency.barh(
+            [label_of(option, advice) + ("" if option.k else "\nasync") for option in options],
+            [max(cost.added.value, 0) if cost.added else 0 for cost in costs],
+            height=0.6,
+            color=["white" if cost.mark else BLUE for cost in costs],
+            edgecolor=BLUE,
+        )
+        latency.bar_label(bars, added_column("", costs).short, padding=4, size=13)
+        latency.set(title=f"Latency added to\n{metric_of(advice)} (ms)", xmargin=0.5, xticks=[])
+        latency.set_xlim(left=0)
+        loss.set(title="Failovers with\ndata loss", xlim=(0, 1.7), xticks=[])
+        loss.invert_yaxis()
+        for row, option in enumerate(options):
+            _draw_loss(loss, row, option, "local\n" if option.engine in advice.existing else "")
+            if option in advice.recommended_options:
+                latency.get_yticklabels()[row].set(weight="bold", color=BLUE, size=15)
+        for axes in (latency, loss):
+            axes.grid(visible=False)
+            axes.spines["bottom"].set_visible(False)
+    return figure
+
+
+def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
+    losing, forced, label = 0.0, 0.0, losing_failovers(option)
+    if (lost := option.figure(LOST)) and lost.source is Source.DRILL:
+        # Writes can also be lost in a restart, which is not a failover.
+        failed = sum(max(seen.losing, seen.is_loss) for seen in lost.observations)
+        total = sum(max(seen.failovers, 1) for seen in lost.observations)
+        runs = {seen.run for seen in lost.observations}
+        losing, label = failed / total, f"{failed} of {total}\nin {count(len(runs), 'drill')}"
+    elif (outcome := option.outcome) and outcome.faults:
+        losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
+        label = prefix + label
+    axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
+    bar = axes.barh(row, losing, height=0.6, color=VERMILLION)
+    axes.bar_label(bar, [label], padding=4, size=13)

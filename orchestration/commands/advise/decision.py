@@ -1,0 +1,131 @@
+"""The one decision from which the headline, the badge and the exit code follow; pure."""
+
+from collections.abc import Iterator
+from enum import Enum
+from typing import NamedTuple
+
+from orchestration.commands.advise.cost import is_cost_known
+from orchestration.commands.advise.evidence import Ending, Source
+from orchestration.commands.advise.policy import policy_of
+from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
+from orchestration.config.limits import format_quorums
+from orchestration.engines.runbook import replication_of, runbook_of
+from orchestration.errors import ExitCode
+from orchestration.report.document import Tone
+from orchestration.text import exact
+
+
+class Status(Enum):
+    """A badge and its tone, from the worst to the best."""
+
+    NONE_QUALIFIES = "no k qualifies", "bad"
+    INCONCLUSIVE = "inconclusive", "doubtful"
+    CAN_LOSE_DATA = "can lose data", "bad"
+    NOT_RESUMED = "writes did not resume", "bad"
+    UNEXPLAINED_LOSS = "a run lost data", "bad"
+    NOT_RECOVERED = "application not recovered", "bad"
+    COST_UNKNOWN = "cost not known", "doubtful"
+    UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
+    UNTESTED = "no failover tested", "doubtful"
+    FEW_FAILOVERS = "few failovers tested", "doubtful"
+    RECOMMENDED = "recommended", "good"
+
+    def __init__(self, badge: str, tone: Tone) -> None:
+        self.badge, self.tone = badge, tone
+
+
+class Decision(NamedTuple):
+    status: Status
+    headline: str
+    exit_code: ExitCode
+
+
+def decide(advice: Advice) -> Decision:
+    options = advice.recommended_options
+    if not options:
+        if advice.is_open:
+            return Decision(Status.INCONCLUSIVE, _open_question(advice), ExitCode.UNKNOWN)
+        return Decision(Status.NONE_QUALIFIES, f"No k {_needs(advice)}.", ExitCode.BREACHED)
+    doubts = {doubt for option in options for doubt in _doubts(option, advice)}
+    # Requirements say what the user needs to know. Without them, that includes what k costs.
+    has_gaps = bool(doubts & {Status.COST_UNKNOWN, Status.NOT_RESUMED})
+    is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
+    return Decision(
+        status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
+        headline=" ".join(_recommendation(option, advice) for option in options),
+        exit_code=ExitCode.OK if is_complete else ExitCode.UNKNOWN,
+    )
+
+
+def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
+    cluster = advice.existing.get(option.engine)
+    drilled = cluster.observations if cluster else []
+    # What happened at an unknown k may have happened at this one.
+    relevant = [seen for seen in drilled if seen.k in {option.k, None}]
+    if _can_lose_data(option):
+        yield Status.CAN_LOSE_DATA
+    if any(seen.ending is Ending.UNFINISHED for seen in relevant):
+        yield Status.NOT_RESUMED
+    if option.engine in advice.skipped_losses or any(seen.is_loss for seen in relevant):
+        yield Status.UNEXPLAINED_LOSS
+    if cluster and not all(drill.is_recovered for drill in cluster.drills):
+        yield Status.NOT_RECOVERED
+    if not is_cost_known(option, advice):
+        yield Status.COST_UNKNOWN
+    if any(drill.lowers_k for drill in option.drills):
+        yield Status.UNPROTECTED_AFTERWARD
+    if not option.is_tested:
+        yield Status.UNTESTED
+    is_enough = advice.conditions.requirements or option.is_loss_bound_tight
+    if option.answer != MET or not is_enough:
+        yield Status.FEW_FAILOVERS
+
+
+def _can_lose_data(option: Option) -> bool:
+    return option.k == 0 or option.protection == MISSED
+
+
+def _recommendation(option: Option, advice: Advice) -> str:
+    policy = policy_of(option, advice)
+    title = runbook_of(policy).title or f"Use {replication_of(policy)}"
+    where = f" on {option.engine}" if advice.has_several_engines else ""
+    if _can_lose_data(option):
+        safe = [
+            other.k
+            for other in advice.options_of(option.engine)
+            if other.answer == MET and not _can_lose_data(other)
+        ]
+        alternative = "No k is known to do so without data loss."
+        if safe:
+            alternative = f"The smallest k that does so without data loss is k={safe[0]}."
+        setting = replication_of(policy).capitalize()
+        return f"{setting} (k={option.k}){where} {_needs(advice)}, but can lose data. {alternative}"
+    text = f"{title} (k={option.k}){where}."
+    if advice.conditions.requirements or advice.rate_needed:
+        text += f" It {_needs(advice)}."
+    if Status.NOT_RESUMED in _doubts(option, advice):
+        text += " First find out why writes did not resume in a drill."
+    return text
+
+
+def _open_question(advice: Advice) -> str:
+    if not advice.options:
+        return "No k can be recommended, because the drills did not see how the cluster replicates."
+    question = f"It is not known yet whether any k {_needs(advice)}."
+    losing = {
+        option.k
+        for option in advice.options
+        for seen in option.observations
+        if seen.is_loss and seen.source is Source.DRILL and seen.known_k
+    }
+    if losing:
+        return f"A drill lost data at k={format_quorums(sorted(losing))}. {question}"
+    return question
+
+
+def _needs(advice: Advice) -> str:
+    """Return the requirements as a predicate: "meets p99<80ms and sustains 300 writes/s"."""
+    requirements = " and ".join(requirement.text for requirement in advice.conditions.requirements)
+    text = f"meets {requirements}" if requirements else "prevents data loss in a failover"
+    rate = advice.rate_needed
+    return text if rate is None else f"{text} and sustains {exact(rate)} {advice.rate_unit}"

@@ -1,0 +1,143 @@
+"""The observations of drills in words: the memo's lines on them, and their list; pure."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.advise.evidence import (
+    APP_DOWNTIME,
+    DOWNTIME,
+    LOST,
+    LOST_SPAN,
+    PAUSE,
+    Ending,
+    Observation,
+    of_quantity,
+)
+from orchestration.commands.advise.existing import quorum_in_words
+from orchestration.commands.advise.summary import ExistingCluster
+from orchestration.report.document import Table, words
+from orchestration.report.markup import code, literal
+from orchestration.report.sections import shortened
+from orchestration.text import ABSENT, count, seconds, seconds_span, series
+
+LEAVE_OUT: Final = (
+    "To leave out a drill from before a fix, move its folder elsewhere, or pass the folders of the "
+    "other runs."
+)
+_ENDINGS: Final = {
+    Ending.FAILOVER: "",
+    Ending.SAME_SERVER: " without a failover",
+    Ending.SPLIT_BRAIN: " with a split brain",
+    Ending.UNFINISHED: " without recovery",
+}
+
+Groups = dict[tuple[int | None, str], list[Observation]]
+
+
+def _by_quorum_and_trigger(observations: Iterable[Observation], first_k: int | None) -> Groups:
+    groups: Groups = {}
+    for seen in sorted(observations, key=lambda seen: seen.known_k != first_k):
+        groups.setdefault((seen.known_k, seen.subject), []).append(seen)
+    return groups
+
+
+def _circumstances(k: int | None, trigger: str) -> str:
+    if trigger:
+        return f"At {quorum_in_words(k)} with {code(shortened(trigger))}"
+    return f"At {quorum_in_words(k)}"
+
+
+def losses(cluster: ExistingCluster, first_k: int | None) -> Iterator[str]:
+    """Yield a sentence for each k and trigger, because a switchover says little about a crash."""
+    has_one_trigger = len({drill.trigger for drill in cluster.drills}) == 1
+    for (k, trigger), group in _by_quorum_and_trigger(cluster.observations, first_k).items():
+        checks = [seen for seen in of_quantity(group, LOST) if seen.is_loss or seen.is_conclusive]
+        when = _circumstances(k, "" if has_one_trigger else trigger)
+        failovers = count(sum(seen.failovers for seen in checks), "failover")
+        if losing := sum(seen.losing for seen in checks):
+            yield f"{when}, {losing} of {failovers} lost data: {_lost_writes(group)}."
+        elif any(seen.is_loss for seen in checks):
+            yield f"{when}, data was lost without a failover: {_lost_writes(group)}."
+        elif checks:
+            yield f"{when}, {failovers} lost no test writes."
+
+
+def _lost_writes(observations: Sequence[Observation]) -> str:
+    """Unlike the number of lost writes, their time span does not depend on the drill's rate."""
+    checks = of_quantity(observations, LOST)
+    if not (lost := [seen for seen in checks if seen.is_loss]):
+        return "not checked" if any(seen.most is None for seen in checks) else "none"
+    text = count(round(sum(seen.least for seen in lost)), "test write")
+    if any(seen.most is None for seen in lost):
+        text = f"at least {text}"
+    if spans := of_quantity(observations, LOST_SPAN):
+        span = seconds(max(seen.least for seen in spans) / MS_PER_S)
+        if any(seen.most is None for seen in spans):
+            span = f"at least {span}"
+        text += f", spanning {span}"
+        if sum(seen.losing for seen in lost) > 1:
+            text += " in the worst one"
+    return text
+
+
+def downtimes(cluster: ExistingCluster, k: int | None) -> Iterator[str]:
+    """Yield the downtimes at this k. Only if there are none, yield those at any other."""
+    shown = of_quantity(cluster.observations, DOWNTIME, APP_DOWNTIME)
+    if not of_quantity(shown, DOWNTIME):
+        yield "Not measured on your cluster."
+    elif k is not None:
+        if any(seen.k == k for seen in shown):
+            shown = [seen for seen in shown if seen.k in {k, None}]
+        else:
+            yield f"Not measured at k={k}."
+    for (known_k, trigger), group in _by_quorum_and_trigger(shown, k).items():
+        if outages := of_quantity(group, DOWNTIME):
+            text = f"{_circumstances(known_k, trigger)}, the database was down for "
+            text += database_downtime(outages)
+            if application := of_quantity(group, APP_DOWNTIME):
+                text += f", and the application for {_duration(application)}"
+            yield f"{text}."
+
+
+def database_downtime(outages: Sequence[Observation]) -> str:
+    """Return "21.3 to 25.0 s", or "21.3 s and at least 110.0 s without recovery"."""
+    texts = [
+        _duration(alike) + suffix
+        for ending, suffix in _ENDINGS.items()
+        if (alike := [seen for seen in outages if seen.ending is ending])
+    ]
+    return series(texts) if texts else ABSENT
+
+
+def _duration(observations: Sequence[Observation]) -> str:
+    least_s = [seen.least / MS_PER_S for seen in observations]
+    most_s = [seen.most / MS_PER_S for seen in observations if seen.most is not None]
+    if len(most_s) < len(observations):
+        return f"at least {seconds(max(least_s))}" if any(least_s) else "an unknown time"
+    return seconds_span(least_s + most_s) if any(least_s) else f"at most {seconds(max(most_s))}"
+
+
+def table(cluster: ExistingCluster, heading: str) -> Table:
+    """Return a row for each drill and k, oldest first."""
+    rows = []
+    for drill in cluster.drills:
+        of_drill = [seen for seen in cluster.observations if seen.run == drill.run]
+        for (k, trigger), group in _by_quorum_and_trigger(of_drill, drill.k).items():
+            setting = "unknown" if k is None else f"k={k}"
+            application = of_quantity(group, APP_DOWNTIME)
+            row = {
+                "date (UTC)": f"{drill.began_at:%Y-%m-%d %H:%M}",
+                "trigger": code(trigger) if trigger else "by hand",
+                "setting": code(drill.client_setting) if drill.client_setting else setting,
+                "failovers": str(sum(seen.failovers for seen in group)),
+                "database downtime": database_downtime(of_quantity(group, DOWNTIME, PAUSE)),
+                "application downtime": _duration(application) if application else ABSENT,
+                "data loss": _lost_writes(group),
+                "folder": literal(drill.run),
+            }
+            rows.append(row)
+    names = dict.fromkeys(name for row in rows for name in row)
+    columns = [words(name, [row[name] for row in rows]) for name in names]
+    filled = [column for column in columns if {*column.texts} != {ABSENT}]
+    return Table(heading=heading, columns=filled, caption=LEAVE_OUT, look="words")

@@ -1,0 +1,120 @@
+"""The one form in which every run supports or refutes a write quorum; pure.
+
+An *observation* says that one run found a quantity to lie in an interval. A *figure* combines the
+observations of one quantity at one k. The memo shows figures, and requirements are tested on them.
+
+The invariant: every observation can raise a figure, but only a conclusive one gives it an upper
+bound. For example, a restart of 10 s gives a downtime of "at least 10 s". Together with a failover
+of 21 s, the figure is 21 s. Together with an outage that had not ended after 110 s, it is "at least
+110 s".
+"""
+
+import math
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+import msgspec
+
+from orchestration.analysis.intervals import Interval
+
+LATENCIES: Final = ("mean", "p50", "p95", "p99")
+RATE: Final = "rate"
+DOWNTIME: Final = "downtime"
+APP_DOWNTIME: Final = "app_downtime"
+OUTAGE: Final = "outage"
+"""The longer of `DOWNTIME` and `APP_DOWNTIME`. It is a figure, but never an observation."""
+PAUSE: Final = "pause"
+"""How long writes stopped in a fault that was not meant to replace the leader."""
+LOST: Final = "lost"
+LOST_SPAN: Final = "rpo"
+LOSS_EVENTS: Final = "loss_events/yr"
+FURTHER_LOSSES: Final = "further_losses"
+
+
+class Source(StrEnum):
+    """Where an observation comes from. Of those that have a quantity, the first is preferred."""
+
+    DRILL = "drill"
+    CHAOS = "chaos"
+    BENCHMARK = "benchmark"
+    GUARANTEE = "guarantee"
+
+
+class Ending(StrEnum):
+    """How an outage ended."""
+
+    FAILOVER = "failover"
+    SAME_SERVER = "same-server"
+    SPLIT_BRAIN = "split-brain"
+    UNFINISHED = "unfinished"
+
+
+class Observation(msgspec.Struct, frozen=True, kw_only=True):
+    """Times are in ms.
+
+    Attributes:
+        k: the write quorum. Unless ``is_k_known``, it is the last one that the run had read.
+        most: None if the run has only a lower bound.
+        subject: the request of a latency, or the trigger of a drill.
+        failovers: of lost writes, how many failovers were checked. ``losing`` of them lost data.
+    """
+
+    run: str
+    source: Source
+    k: int | None
+    quantity: str
+    least: float
+    most: float | None
+    is_conclusive: bool = True
+    is_k_known: bool = True
+    subject: str = ""
+    ending: Ending | None = None
+    failovers: int = 0
+    losing: int = 0
+
+    @property
+    def known_k(self) -> int | None:
+        return self.k if self.is_k_known else None
+
+    @property
+    def is_loss(self) -> bool:
+        return self.quantity == LOST and self.least > 0
+
+    @property
+    def supports_k(self) -> bool:
+        return self.is_conclusive and self.is_k_known
+
+
+class Figure(NamedTuple):
+    """The total of lost writes, or the largest value of another quantity, from a single source."""
+
+    interval: Interval
+    observations: Sequence[Observation]
+
+    @property
+    def source(self) -> Source:
+        return self.observations[0].source
+
+
+def of_quantity(observations: Iterable[Observation], *quantities: str) -> list[Observation]:
+    return [observation for observation in observations if observation.quantity in quantities]
+
+
+def figure_of(observations: Iterable[Observation], quantity: str) -> Figure | None:
+    """Return None if nothing was observed. Sources are never pooled, and any loss comes first."""
+    quantities = (DOWNTIME, APP_DOWNTIME) if quantity == OUTAGE else (quantity,)
+    candidates = of_quantity(observations, *quantities)
+    if quantity == LOST:
+        candidates = [seen for seen in candidates if seen.is_loss or seen.supports_k]
+    if not candidates:
+        return None
+    best = min(candidates, key=lambda seen: (not seen.is_loss, [*Source].index(seen.source)))
+    used = [seen for seen in candidates if seen.source is best.source]
+    lower = [seen.least for seen in used]
+    upper = [math.inf if seen.most is None else seen.most for seen in used]
+    if not any(seen.supports_k for seen in used):
+        upper = [math.inf]
+    if quantity == LOST:
+        return Figure(Interval(sum(lower), sum(upper)), used)
+    return Figure(Interval(max(lower), max(upper)), used)

@@ -1,0 +1,180 @@
+"""Turns the results of each kind of run into observations; pure.
+
+Whatever a run doubts becomes a wider interval or an inconclusive observation here, so that no later
+step has to know about it.
+"""
+
+import math
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from orchestration.analysis.intervals import Interval
+from orchestration.analysis.stats import least_share
+from orchestration.commands.advise.evidence import (
+    APP_DOWNTIME,
+    DOWNTIME,
+    FURTHER_LOSSES,
+    LATENCIES,
+    LOSS_EVENTS,
+    LOST,
+    LOST_SPAN,
+    PAUSE,
+    RATE,
+    Ending,
+    Observation,
+    Source,
+)
+from orchestration.commands.advise.stored import Drill
+from orchestration.commands.chaos.results import QuorumOutcome, further_failures
+from orchestration.commands.drill import protection
+from orchestration.commands.drill.summary import DrillSummary, OutageResult
+from orchestration.commands.drill.verdict import interval_of
+from orchestration.commands.saturate.results import QuorumResult
+from orchestration.findings.configurations import Configuration
+
+
+def of_sweep(run: str, configuration: Configuration, request: str) -> Iterator[Observation]:
+    """Yield the latencies of the request that the memo shows, or of all writes if it is empty."""
+    result = configuration.operations.get(request) if request else configuration
+    for statistic in LATENCIES:
+        if result and (estimate := result.response_ms.estimate(statistic)):
+            least, most = estimate.interval or (0.0, None)  # a single trial bounds nothing
+            yield Observation(
+                run=run,
+                source=Source.BENCHMARK,
+                k=configuration.k,
+                quantity=statistic,
+                least=least,
+                most=most,
+                subject=request,
+            )
+
+
+def of_search(run: str, result: QuorumResult) -> Iterator[Observation]:
+    if result.found == "unknown":
+        return
+    most = None
+    if result.next_rate and result.found != "at-least" and not result.limited_by:
+        most = math.nextafter(result.next_rate, 0.0)  # the next rate itself missed the SLO
+    least = result.rate or 0.0
+    yield Observation(
+        run=run, source=Source.BENCHMARK, k=result.k, quantity=RATE, least=least, most=most
+    )
+
+
+def of_guarantees(followers: int, k: int) -> Iterator[Observation]:
+    further = further_failures(followers, k)
+    yield Observation(
+        run="", source=Source.GUARANTEE, k=k, quantity=FURTHER_LOSSES, least=further, most=further
+    )
+
+
+def of_chaos(
+    run: str, outcome: QuorumOutcome, failures_per_year: float, *, is_stand_in: bool
+) -> Iterator[Observation]:
+    """A stand-in for the user's cluster yields no downtime: it has other timeouts and proxies."""
+    observe = partial(Observation, run=run, source=Source.CHAOS, k=outcome.k)
+    yield observe(
+        quantity=LOST,
+        least=outcome.lost,
+        most=outcome.lost,
+        is_conclusive=outcome.faults > 0,
+        failovers=outcome.faults,
+        losing=outcome.losing,
+    )
+    if outcome.losing_share_at_most is None:
+        return
+    # Any failure may lose writes: at k=0 that depends on the user's network, and at other k some
+    # writes were lost without a known fault.
+    greatest = 1.0 if outcome.k == 0 or outcome.unattributed else outcome.losing_share_at_most
+    yield observe(
+        quantity=LOSS_EVENTS,
+        least=failures_per_year * least_share(outcome.losing, outcome.faults),
+        most=failures_per_year * greatest,
+    )
+    further = outcome.further_losses
+    yield observe(quantity=FURTHER_LOSSES, least=further, most=further)
+    if is_stand_in:
+        return
+    for fault, outage in outcome.outages.items():
+        downtime = partial(observe, quantity=DOWNTIME, subject=fault)
+        if outcome.is_split_brain(fault):
+            yield downtime(least=0.0, most=None, ending=Ending.SPLIT_BRAIN)
+        elif outage.blocked:
+            yield downtime(least=outage.median_ms, most=None, ending=Ending.UNFINISHED)
+        else:
+            yield downtime(least=outage.median_ms, most=outage.median_ms, ending=Ending.FAILOVER)
+
+
+def of_drill(drill: Drill) -> Iterator[Observation]:
+    """Each outage counts for the k that was in effect when it began."""
+    k = protection.initial_quorum(drill.manifest)
+    outages: dict[tuple[int | None, bool], list[OutageResult]] = {(k, k is not None): []}
+    for outage in drill.summary.outages:
+        if outage.k is not None:
+            k = outage.k
+        outages.setdefault((k, outage.k is not None), []).append(outage)
+    has_one_k = len({k for k, _ in outages}) == 1
+    unattributed = drill.summary.unattributed
+    for (k, is_k_known), at_k in outages.items():
+        part = part_of(drill.summary, at_k, unattributed)
+        unattributed = 0
+        for observation in _of_outages(drill, part, has_one_k=has_one_k):
+            yield replace(observation, k=k, is_k_known=is_k_known)
+
+
+def part_of(
+    summary: DrillSummary, outages: Sequence[OutageResult], unattributed: int = 0
+) -> DrillSummary:
+    """Return the summary of a drill that had only these outages."""
+    failovers = [outage for outage in outages if outage.new_server]
+    return replace(
+        summary,
+        outages=[*outages],
+        lost=unattributed + sum(outage.lost or 0 for outage in outages),
+        failovers=len(failovers),
+        losing_failovers=sum(bool(outage.lost) for outage in failovers),
+    )
+
+
+def _of_outages(drill: Drill, part: DrillSummary, *, has_one_k: bool) -> Iterator[Observation]:
+    def observe(quantity: str, interval: Interval, *, is_conclusive: bool) -> Observation:
+        return Observation(
+            run=part.run,
+            source=Source.DRILL,
+            k=None,
+            quantity=quantity,
+            least=interval.least,
+            most=interval.most if math.isfinite(interval.most) else None,
+            is_conclusive=is_conclusive and not drill.doubts,
+            subject=drill.manifest.plan.trigger,
+        )
+
+    has_failover = part.failovers > 0
+    lost = observe(LOST, interval_of(LOST, part), is_conclusive=has_failover)
+    yield replace(lost, failovers=part.failovers, losing=part.losing_failovers)
+    if not part.unattributed and any(outage.lost_span_s for outage in part.outages):
+        yield observe(LOST_SPAN, interval_of(LOST_SPAN, part), is_conclusive=has_failover)
+    is_failover_test = has_failover or part.expect != "no-failover"
+    for outage in part.outages:
+        ending, interval = _ending_of(outage), interval_of(DOWNTIME, part_of(part, [outage]))
+        if ending is Ending.SPLIT_BRAIN:
+            interval = Interval(interval.least)
+        quantity = DOWNTIME if is_failover_test or not outage.is_over else PAUSE
+        downtime = observe(quantity, interval, is_conclusive=ending is Ending.FAILOVER)
+        yield replace(downtime, ending=ending)
+    if is_failover_test and (part.application or drill.manifest.plan.workload):
+        interval = interval_of(APP_DOWNTIME, part)
+        if not has_one_k:  # only the longest downtime of the whole drill is known
+            interval = Interval(0.0, interval.most)
+        yield observe(APP_DOWNTIME, interval, is_conclusive=has_failover)
+
+
+def _ending_of(outage: OutageResult) -> Ending:
+    if not outage.is_over:
+        return Ending.UNFINISHED
+    if outage.split_brain_s:
+        return Ending.SPLIT_BRAIN
+    return Ending.FAILOVER if outage.new_server else Ending.SAME_SERVER

@@ -1,0 +1,79 @@
+"""The configuration that an option stands for; pure."""
+
+from collections.abc import Mapping
+
+from orchestration.analysis.guarantees import Layout, guarantees, majority_quorum
+from orchestration.commands.advise.summary import Advice, ExistingCluster, Option
+from orchestration.engines.engine import Engine
+from orchestration.engines.runbook import Policy
+from orchestration.runs.engines import recorded_engine
+
+
+def policy_of(option: Option, advice: Advice) -> Policy:
+    """Return the policy of the runs, raised to the engine's default if that is stronger."""
+    engine, cluster = recorded_engine(option.engine), advice.existing.get(option.engine)
+    nouns = {"leader": engine.leader_noun, "follower": engine.follower_noun}
+
+    def in_own_words(name: str) -> str:
+        role = name.rstrip("0123456789")
+        return nouns[role] + name.removeprefix(role)
+
+    numbered = (f"follower{number}" for number in range(1, option.followers + 1))
+    zones = advice.zones.get(option.engine, {})
+    # Zones are known only for the servers of local runs, which cannot be matched to the real ones.
+    seen_names = () if zones else advice.follower_names.get(option.engine, ())
+    return Policy(
+        engine=configured_engine(option.engine, cluster),
+        k=option.k,
+        followers=option.followers,
+        ack=recommended_ack(engine, option.ack, option.k, option.followers),
+        settings=engine.parse_settings(advice.settings.get(option.engine, ())),
+        names=seen_names or tuple(map(in_own_words, ["leader", *numbered])),
+        has_real_names=bool(seen_names),
+        left_out=advice.left_out_names.get(option.engine, ()),
+        zones={in_own_words(name): zone for name, zone in zones.items()},
+        is_existing=cluster is not None,
+        is_by_priority=cluster is not None and cluster.is_by_priority,
+        url=cluster.url if cluster else "",
+        readings=(*cluster.readings,) if cluster else (),
+    )
+
+
+def option_with_same_cost(option: Option, advice: Advice) -> Option | None:
+    """Return the measured option that takes as long as the configuration of this one.
+
+    To wait for k followers in other zones takes as long as to wait for those k and all nearer ones.
+    """
+    policy = policy_of(option, advice)
+    k = option.k + policy.followers - policy.candidates
+    return next((other for other in advice.options_of(option.engine) if other.k == k), None)
+
+
+def leaving_zone(engine: Engine, zones: Mapping[str, str], ack: str) -> int:
+    """Return the least k at which a follower outside the leader's zone acknowledges each write.
+
+    Return 0 if there is none, if the engine has no such k, or if it can name such a follower.
+
+    Args:
+        zones: of each node, by its name.
+    """
+    others = [zone for name, zone in zones.items() if name != "leader"]
+    layout = Layout(others, zones.get("leader", ""))
+    failures = ((k, guarantees(layout, k).leader_zone) for k in range(1, len(others) + 1))
+    k = next((k for k, failure in failures if failure and failure.keeps_writes), 0)
+    return k if k in engine.quorums(len(others), [ack]) and not engine.takes_names else 0
+
+
+def configured_engine(name: str, cluster: ExistingCluster | None) -> Engine:
+    """Return the engine whose settings apply: that of the cluster's manager, if there is one."""
+    manager = recorded_engine(cluster.manager if cluster and cluster.manager else name)
+    return manager if manager.agent_of == name else recorded_engine(name)
+
+
+def recommended_ack(engine: Engine, measured: str, k: int, followers: int) -> str:
+    """Return the ack of the runs, or the engine's own default if that is stronger."""
+    if engine.needs_majority:
+        return "majority" if k <= majority_quorum(followers) else "fsync"
+    weakest_first: list[str] = [*engine.acks]
+    enough = weakest_first[weakest_first.index(engine.default_ack or weakest_first[0]) :]
+    return measured if measured in enough else enough[0]

@@ -1,0 +1,399 @@
+"""Decides which runs describe one cluster of each engine, and why the others do not; pure.
+
+The *subject* of an engine is the cluster that was measured last. Existing clusters take precedence
+over local ones. Every other run is compared with the subject. If the user names the runs, a
+mismatch gives an error or a warning, and otherwise the run is skipped. A skipped run that lost
+writes still gets a warning, unless it is known to be of another cluster.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from pathlib import Path
+from typing import Final, NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from orchestration.commands.advise.joining import (
+    MUST_MATCH,
+    RunClusters,
+    clusters_of_benchmark,
+    clusters_of_chaos,
+    clusters_of_cost,
+    mismatches,
+    unusual_options,
+    workload_difference,
+)
+from orchestration.commands.advise.stored import AnyRun, CostRun, Drill, Origin, origin_of
+from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
+from orchestration.commands.estimate.report import EstimateRun
+from orchestration.commands.saturate.results import SearchRun
+from orchestration.commands.sweep import results as sweep_results
+from orchestration.engines.identity import Relation
+from orchestration.errors import UsageError
+from orchestration.report.markup import literal
+from orchestration.runs.records import Run
+from orchestration.text import count
+
+# Runs of the first version have no workload, and only wrote.
+WRITES_ONLY: Final = {"", "writes"}
+
+Kind = TypeVar("Kind")
+
+
+class Why(Enum):
+    UNUSABLE = auto()
+    OTHER_CLUSTER = auto()
+    UNPROVEN_CLUSTER = auto()
+    OUTRANKED = auto()
+    SUPERSEDED = auto()
+
+
+class Obstacle(NamedTuple):
+    """Why a run does not fit. If it has a ``remedy``, it cannot be used even on request."""
+
+    why: Why
+    clause: str
+    remedy: str = ""
+
+
+_NO_SUBJECT: Final = Obstacle(Why.OTHER_CLUSTER, "the advice is on a cluster of another engine")
+_LOCAL: Final = Obstacle(Why.OTHER_CLUSTER, "it ran on a local cluster")
+SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
+
+
+@dataclass
+class Subject:
+    """The runs that are used for one engine.
+
+    Attributes:
+        chaos: each has only the outcomes that are used, so that no two have the same k.
+        history: every run on the existing cluster, used or not.
+        skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
+    """
+
+    engine: str
+    cost: CostRun | None = None
+    search: SearchRun | None = None
+    chaos: list[ChaosSummary] = field(default_factory=list)
+    drills: list[Drill] = field(default_factory=list)
+    history: list[Origin] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    skipped_losses: list[str] = field(default_factory=list)
+
+    @property
+    def sweep(self) -> Run | None:
+        return self.cost if isinstance(self.cost, Run) else None
+
+    @property
+    def estimate(self) -> EstimateRun | None:
+        return self.cost if isinstance(self.cost, EstimateRun) else None
+
+
+class Selection(NamedTuple):
+    subjects: list[Subject]
+    skipped: dict[Path, Obstacle]
+
+
+def select(newest_first: Mapping[Path, AnyRun], *, is_named: bool) -> Selection:
+    """Raises `UsageError` if a run that the user has named cannot be used."""
+    return _Selector(newest_first, is_named=is_named).select()
+
+
+class _Selector:
+    def __init__(self, runs: Mapping[Path, AnyRun], *, is_named: bool) -> None:
+        self._runs, self._is_named = runs, is_named
+        self._origins = {path: origin_of(run) for path, run in runs.items()}
+        self._skipped: dict[Path, Obstacle] = {}
+
+    def select(self) -> Selection:
+        engines = dict.fromkeys(origin.engine for origin in reversed(self._origins.values()))
+        subjects = [Subject(engine) for engine in engines]
+        for subject in subjects:
+            self._add_cost(subject)
+            self._add_drills(subject)
+        if not self._is_named:
+            subjects = self._preferred(subjects)
+        for subject in subjects:
+            self._add_search(subject)
+            self._add_chaos(subject)
+            self._report_skipped_losses(subject)
+        advised = {subject.engine for subject in subjects}
+        for path, origin in self._origins.items():
+            if advised and origin.engine not in advised:
+                self._skipped[path] = _NO_SUBJECT
+        return Selection(subjects, self._skipped)
+
+    def _of(self, subject: Subject, *kinds: type[Kind]) -> dict[Path, Kind]:
+        return {
+            path: run
+            for path, run in self._runs.items()
+            if isinstance(run, kinds) and self._origins[path].engine == subject.engine
+        }
+
+    def _admits(self, path: Path, obstacle: Obstacle | None) -> bool:
+        if obstacle and self._is_named and obstacle.remedy:
+            raise UsageError(f"{path} cannot be used: {obstacle.clause}. {obstacle.remedy}")
+        if obstacle and not self._is_named:
+            self._skipped[path] = obstacle
+            return False
+        self._skipped.pop(path, None)
+        return True
+
+    def _preferred(self, subjects: Sequence[Subject]) -> list[Subject]:
+        """Return the existing clusters with a cost, or else whatever the user ran last."""
+        with_cost = [subject for subject in subjects if subject.cost]
+        if existing := [subject for subject in with_cost if subject.history]:
+            return existing
+        for path, run in self._runs.items():
+            if any(run is subject.cost for subject in with_cost):
+                break
+            if isinstance(run, Drill) and not _why_uneventful(run):
+                alone = Subject(self._origins[path].engine)
+                self._skipped |= dict.fromkeys(self._of(alone, Run), _LOCAL)
+                self._add_drills(alone)
+                return [alone]
+        return with_cost
+
+    def _history_of(self, anchor: Origin) -> list[Origin]:
+        """Return the runs that are linked to this one, also by way of others."""
+        history = [anchor]
+        others = [
+            origin
+            for origin in self._origins.values()
+            if origin.url and origin.engine == anchor.engine and origin != anchor
+        ]
+        while linked := [origin for origin in others if not _why_elsewhere(origin, history)]:
+            history.append(linked[0])
+            others.remove(linked[0])
+        return history
+
+    def _add_cost(self, subject: Subject) -> None:
+        usable = {
+            path: run
+            for path, run in self._runs.items()
+            if isinstance(run, CostRun)
+            and self._origins[path].engine == subject.engine
+            and self._admits(path, _why_incomplete(run))
+        }
+        if not usable:
+            return
+        latest = max(usable.values(), key=lambda run: bool(origin_of(run).url))
+        if origin_of(latest).url:
+            subject.history = self._history_of(origin_of(latest))
+        alike = [
+            run
+            for run in usable.values()
+            if not _why_elsewhere(origin_of(run), subject.history)
+            and not mismatches(clusters_of_cost(run), clusters_of_cost(latest))
+        ]
+        subject.cost = max(alike, key=_quality) if len(alike) > 1 else latest
+        for path, run in usable.items():
+            if run is not subject.cost:
+                obstacle = _why_outranked(run, subject.cost, subject.history)
+                remedy = "Pass only one sweep or estimate per engine."
+                self._admits(path, obstacle._replace(remedy=remedy))
+
+    def _add_drills(self, subject: Subject) -> None:
+        drills = self._of(subject, Drill)
+        for path, drill in drills.items():
+            fits = not _why_uneventful(drill) and not _why_other_size(drill, subject.cost)
+            if not subject.history and (fits or self._is_named):
+                subject.history = self._history_of(self._origins[path])
+        for path, drill in drills.items():
+            if subject.history:
+                obstacle = _why_elsewhere(self._origins[path], subject.history)
+            else:
+                obstacle = _why_other_size(drill, subject.cost)
+            if self._admits(path, _why_uneventful(drill)) and self._admits(path, obstacle):
+                subject.drills.append(drill)
+                if obstacle:
+                    warning = f"{drill.summary.run} may not apply: {obstacle.clause}."
+                    subject.warnings.append(literal(warning))
+        subject.drills.sort(key=lambda drill: origin_of(drill).timestamp)
+
+    def _add_search(self, subject: Subject) -> None:
+        for path, search in self._of(subject, SearchRun).items():
+            obstacles = (
+                _why_incomplete(search.run),
+                _why_unfit(clusters_of_benchmark(search.run), subject, ["--followers"]),
+                _why_other_search(search, subject),
+            )
+            if all(self._admits(path, obstacle) for obstacle in obstacles):
+                subject.search = search
+
+    def _add_chaos(self, subject: Subject) -> None:
+        runs = self._of(subject, ChaosSummary)
+        for path, run in runs.items():
+            if self._fits(path, run, subject) and self._admits(path, _why_unusual(run, runs)):
+                self._add_outcomes(path, run, subject)
+        # Unusual faults say more about a local cluster than none.
+        for path, run in runs.items():
+            if not subject.chaos and not subject.history and self._fits(path, run, subject):
+                self._add_outcomes(path, run, subject)
+        used = {run.run for run in subject.chaos}
+        for path, run in runs.items():
+            if run.run not in used and path not in self._skipped:
+                clause = "an older run lost data, or has more failovers"
+                self._admits(path, Obstacle(Why.OUTRANKED, clause))
+
+    def _fits(self, path: Path, run: ChaosSummary, subject: Subject) -> bool:
+        obstacle = _why_unfit(clusters_of_chaos(run), subject, MUST_MATCH)
+        if obstacle is None and run.cluster.attached:
+            obstacle = _why_elsewhere(self._origins[path], subject.history)
+        if obstacle is None and not run.outcomes:
+            obstacle = Obstacle(Why.UNUSABLE, "no fault was completed")
+        return self._admits(path, obstacle)
+
+    def _add_outcomes(self, path: Path, run: ChaosSummary, subject: Subject) -> None:
+        used = {part.outcomes[0].k: part for part in subject.chaos}
+        is_used = False
+        for outcome in run.outcomes:
+            part, newer = replace(run, outcomes=[outcome]), used.get(outcome.k)
+            if newer and self._is_named:
+                clause = f"it is a second chaos run of {run.engine} at k={outcome.k}"
+                self._admits(path, Obstacle(Why.SUPERSEDED, clause, "Pass only one."))
+            if newer is None or _outweighs(part, newer):
+                used[outcome.k], is_used = part, True
+        subject.chaos = [*used.values()]
+        self._admits(path, None if is_used else SUPERSEDED)
+
+    def _report_skipped_losses(self, subject: Subject) -> None:
+        shown = {outcome.k for run in subject.chaos for outcome in run.outcomes if outcome.lost}
+        lost = {path: drill.summary.lost for path, drill in self._of(subject, Drill).items()}
+        for path, run in self._of(subject, ChaosSummary).items():
+            lost[path] = sum(outcome.lost for outcome in run.outcomes if outcome.k not in shown)
+        for path, obstacle in self._skipped.items():
+            if lost.get(path) and obstacle.why is not Why.OTHER_CLUSTER:
+                name = self._origins[path].run
+                subject.skipped_losses.append(name)
+                subject.warnings.append(
+                    f"{literal(name)} lost {count(lost[path], 'acknowledged write')}, but was "
+                    f"skipped, because {literal(obstacle.clause)}. If it applies, pass its folder "
+                    "together with those of the other runs."
+                )
+
+
+def _why_elsewhere(origin: Origin, history: Sequence[Origin]) -> Obstacle | None:
+    """Return None if a run is of the existing cluster with this history, or if there is none."""
+    if not history:
+        return None
+    if not origin.url:
+        return _LOCAL
+    relations = {origin.identity.relation_to(other.identity) for other in history}
+    if Relation.OTHER in relations:
+        return Obstacle(Why.OTHER_CLUSTER, f"it ran on another cluster than {history[0].run}")
+    if Relation.SAME not in relations:
+        return Obstacle(Why.UNPROVEN_CLUSTER, f"it used another address than {history[0].run}")
+    return None
+
+
+def _why_incomplete(run: CostRun) -> Obstacle | None:
+    if isinstance(run, EstimateRun):
+        return None
+    if run.manifest.status != "complete":
+        return Obstacle(Why.UNUSABLE, f"it is not complete (its status is {run.manifest.status})")
+    return None if run.rows else Obstacle(Why.UNUSABLE, "it has no trials")
+
+
+def _why_uneventful(drill: Drill) -> Obstacle | None:
+    summary = drill.summary
+    if summary.has_fault or summary.lost:
+        return None
+    return Obstacle(Why.UNUSABLE, "it saw no outage")
+
+
+def _why_other_size(drill: Drill, cost: CostRun | None) -> Obstacle | None:
+    """A local sweep can stand in for a cluster of its own size."""
+    followers = drill.manifest.revealed.followers
+    if cost is None or followers in {None, clusters_of_cost(cost).specs[0].followers}:
+        return None
+    clause = f"its cluster size differs from that of {origin_of(cost).run}"
+    return Obstacle(Why.OTHER_CLUSTER, clause)
+
+
+class _Quality(NamedTuple):
+    """``realism`` is 0 for a synthetic load, 1 for an estimate, and 2 for the user's workload."""
+
+    has_every_cost: bool
+    realism: int
+
+
+def _quality(run: CostRun) -> _Quality:
+    if isinstance(run, EstimateRun):
+        return _Quality(has_every_cost=True, realism=1)
+    custom, summary = run.manifest.custom, sweep_results.summarise(run)
+    costs = [
+        configuration.cost_ms and configuration.cost_ms.p50 is not None
+        for configuration in summary.configurations
+        if configuration.k > summary.configurations[0].k
+    ]
+    return _Quality(
+        has_every_cost=bool(costs) and all(costs) and not summary.doubt,
+        realism=2 if custom and not custom.is_built_in else 0,
+    )
+
+
+def _why_outranked(run: CostRun, winner: CostRun, history: Sequence[Origin]) -> Obstacle:
+    if elsewhere := _why_elsewhere(origin_of(run), history):
+        return elsewhere
+    name, ours, theirs = origin_of(winner).run, _quality(run), _quality(winner)
+    if theirs.has_every_cost and not ours.has_every_cost:
+        return Obstacle(Why.OUTRANKED, f"only {name} has a clear cost for every k")
+    if ours < theirs:
+        return Obstacle(Why.OUTRANKED, f"{name} measured your own workload")
+    return SUPERSEDED
+
+
+def _why_unfit(run: RunClusters, subject: Subject, options: Collection[str]) -> Obstacle | None:
+    """Return how a run's cluster differs from the subject in one of these options."""
+    if subject.chaos:
+        reference = clusters_of_chaos(subject.chaos[0])
+    elif subject.cost:
+        reference = clusters_of_cost(subject.cost)
+    elif run.specs[0].attached:
+        return None
+    else:
+        return _LOCAL
+    for mismatch in mismatches(run, reference):
+        if (option := mismatch.difference.option) in options:
+            return Obstacle(Why.OTHER_CLUSTER, f"{mismatch.describe()} ({option})")
+    return None
+
+
+def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
+    manifest, origin = search.run.manifest, origin_of(search)
+    if manifest.custom is None and manifest.settings.workload not in WRITES_ONLY:
+        remedy = "Advice requires write throughput. Run `quorumeter saturate --workload writes`."
+        return Obstacle(Why.UNUSABLE, "it measured a workload with reads", remedy)
+    remedy = "Repeat it with the workload and the cluster of the sweep."
+    if subject.sweep and (difference := workload_difference(search.run, subject.sweep)):
+        return Obstacle(Why.UNUSABLE, difference, remedy)
+    if origin.url and (elsewhere := _why_elsewhere(origin, subject.history)):
+        return elsewhere._replace(remedy=remedy)
+    if subject.search:
+        return SUPERSEDED._replace(remedy="Pass only the one with your SLO.")
+    return None
+
+
+def _why_unusual(run: ChaosSummary, newest_first: Mapping[Path, ChaosSummary]) -> Obstacle | None:
+    """An ``--after-ack`` that chaos has asked for is not unusual."""
+    usual = [other for other in newest_first.values() if not unusual_options(other)]
+    if usual and any(outcome.has_too_few_faults for outcome in usual[0].outcomes):
+        run = replace(run, is_aimed=False)
+    options = unusual_options(run)
+    return Obstacle(Why.UNUSABLE, f"it used unusual faults ({options})") if options else None
+
+
+def _outweighs(older: ChaosSummary, newer: ChaosSummary) -> bool:
+    """Whether an older outcome on the same cluster has worse news, or more of the same news."""
+    if mismatches(clusters_of_chaos(older), clusters_of_chaos(newer)):
+        return False
+    (old,), (new,) = older.outcomes, newer.outcomes
+    if _bad_news(old) != _bad_news(new):
+        return _bad_news(old) > _bad_news(new)
+    return old.faults > new.faults and old.outages.keys() >= new.outages.keys()
+
+
+def _bad_news(outcome: QuorumOutcome) -> tuple[bool, ...]:
+    return outcome.lost > 0, outcome.verdict == "violated", outcome.is_blocked

@@ -1,0 +1,125 @@
+"""Reads the runs that advice can use, and says on which cluster each was made."""
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from orchestration.commands.chaos import results as chaos_results
+from orchestration.commands.chaos.results import ChaosSummary
+from orchestration.commands.drill import protection
+from orchestration.commands.drill import records as drill_records
+from orchestration.commands.drill import results as drill_results
+from orchestration.commands.drill.records import DrillManifest, Setting
+from orchestration.commands.drill.summary import APPLICATION_DOUBTS, DrillSummary
+from orchestration.commands.estimate.report import EstimateRun
+from orchestration.commands.estimate.report import read as read_estimate
+from orchestration.commands.saturate.report import read as read_search
+from orchestration.commands.saturate.results import SearchRun
+from orchestration.engines.identity import Identity, identify
+from orchestration.engines.revealed import Revealed
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError
+from orchestration.runs import folder
+from orchestration.runs.engines import recorded_engine
+from orchestration.runs.records import Run, read_run
+from orchestration.text import series
+
+
+class Drill(NamedTuple):
+    manifest: DrillManifest
+    summary: DrillSummary
+    later_readings: Sequence[Revealed] = ()
+
+    @property
+    def doubts(self) -> list[str]:
+        """Why its results on the database are incomplete."""
+        return [doubt for doubt in self.summary.doubts if doubt not in APPLICATION_DOUBTS]
+
+
+CostRun = Run | EstimateRun
+AnyRun = CostRun | Drill | ChaosSummary | SearchRun
+
+
+class Origin(NamedTuple):
+    """The cluster on which a run was made; ``url`` is empty if Quorumeter started it.
+
+    Attributes:
+        readings: what it revealed at the start of the run, and after each outage.
+    """
+
+    run: str
+    engine: str
+    url: str
+    readings: Sequence[Revealed]
+
+    @property
+    def identity(self) -> Identity:
+        first, *later = self.readings
+        return identify(recorded_engine(self.engine), self.url, first, later)
+
+    @property
+    def timestamp(self) -> str:
+        return self.run.rpartition("/")[2]
+
+
+def origin_of(run: AnyRun) -> Origin:
+    if isinstance(run, Drill):
+        plan = run.manifest.plan
+        first = replace(run.manifest.revealed, quorum=protection.initial_quorum(run.manifest))
+        return Origin(run.manifest.run, plan.engine, plan.url, [first, *run.later_readings])
+    if isinstance(run, SearchRun):
+        return origin_of(run.run)
+    if isinstance(run, ChaosSummary):
+        return _origin(run.run, run.cluster, Revealed())
+    manifest = run if isinstance(run, EstimateRun) else run.manifest
+    return _origin(manifest.run, manifest.clusters[0], manifest.revealed)
+
+
+def _origin(run: str, spec: ClusterSpec, revealed: Revealed) -> Origin:
+    return Origin(run, spec.engine, spec.attached.url if spec.attached else "", [revealed])
+
+
+def read_drill(path: Path) -> Drill:
+    drill = drill_records.read(path)
+    readings = [setting.revealed for setting in drill.events(Setting)]
+    return Drill(drill.manifest, drill_results.summarise(drill), readings)
+
+
+_READERS: Final[Mapping[str, Callable[[Path], AnyRun]]] = {
+    folder.SWEEP: read_run,
+    folder.ESTIMATE: read_estimate,
+    folder.DRILL: read_drill,
+    folder.CHAOS: lambda path: chaos_results.summarise(chaos_results.read(path)),
+    folder.SATURATE: read_search,
+}
+
+
+def read_named(paths: Sequence[Path]) -> dict[Path, AnyRun]:
+    """Return these runs, with the last one first."""
+    runs = {}
+    for path in reversed(paths):
+        run_type = folder.run_type_name(path)
+        if run_type not in _READERS:
+            raise UsageError(f"{path} is a {run_type} run. Pass only runs of {series(_READERS)}.")
+        runs[path.resolve()] = _READERS[run_type](path)
+    return runs
+
+
+def read_all(root: Path) -> tuple[dict[Path, AnyRun], dict[Path, UsageError]]:
+    """Return the runs below a root, newest first, and the folders that cannot be read."""
+    manifests = sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name)
+    # A folder beside a manifest is part of the shipped example, which was measured elsewhere.
+    paths = [
+        path.parent for path in reversed(manifests) if not (path.parents[1] / path.name).exists()
+    ]
+    runs, unreadable = {}, {}
+    for path in paths:
+        run_type = folder.CHAOS if path.parent.name == folder.CHAOS else folder.run_type_name(path)
+        try:
+            if run_type in _READERS:
+                runs[path] = _READERS[run_type](path)
+        except UsageError as problem:
+            unreadable[path] = problem
+    return runs, unreadable

@@ -1,0 +1,308 @@
+"""The tables of the advice, with a row for each k."""
+
+from __future__ import annotations
+
+import statistics
+from typing import TYPE_CHECKING, Final
+
+from orchestration.commands.advise import drills
+from orchestration.commands.advise.cost import DISTORTED, NOISY, cost_of, main_cost
+from orchestration.commands.advise.evidence import (
+    DOWNTIME,
+    LOSS_EVENTS,
+    LOST,
+    figure_of,
+    of_quantity,
+)
+from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN
+from orchestration.commands.chaos.results import (
+    downtimes_in_words,
+    failovers_with_loss,
+    fault_name,
+    losses_in_words,
+)
+from orchestration.commands.saturate.results import sustained_in_words
+from orchestration.engines.engine import OWN_RULE
+from orchestration.findings.wording import percent_change, with_interval
+from orchestration.report.document import (
+    Caution,
+    Column,
+    Table,
+    words,
+)
+from orchestration.report.markup import literal
+from orchestration.report.sections import shortened
+from orchestration.runs.engines import recorded_engine
+from orchestration.text import (
+    ABSENT,
+    estimated,
+    exact,
+    fixed,
+    latency_decimals,
+    plural,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from orchestration.commands.advise.cost import Cost
+    from orchestration.commands.advise.summary import Advice, Option, Sustained
+    from orchestration.report.document import Tone
+
+
+ANSWERS: Final = {MET: "yes", MISSED: "no", UNKNOWN: "not known"}
+ASSESSMENTS: Final = {MET: "no loss seen", MISSED: "unsafe", UNKNOWN: "inconclusive"}
+TONES: Final[dict[str, Tone]] = {
+    **dict.fromkeys((ANSWERS[MET], ASSESSMENTS[MET]), "good"),
+    **dict.fromkeys((ANSWERS[MISSED], ASSESSMENTS[MISSED]), "bad"),
+    **dict.fromkeys((ANSWERS[UNKNOWN], ASSESSMENTS[UNKNOWN]), "doubtful"),
+}
+NOT_TESTED = "not tested"
+MARKS: Final = {
+    NOISY: Caution("The trials are too noisy to tell.", "Sweep with more or longer trials.", NOISY),
+    DISTORTED: Caution(
+        "The sweep was distorted.", "Its report says how, and what to do.", DISTORTED
+    ),
+}
+MARGIN = "± is the 95% confidence margin."
+EVIDENCE = (
+    '± is the 95% confidence margin, and "at most" the 95% upper bound. A promotion is forced if '
+    "no reachable node is guaranteed to have every acknowledged write."
+)
+FAILOVERS = (
+    "Writes lost are counted per failover that lost data, and downtime is a median. In a split "
+    "brain, the partitioned leader keeps acknowledging writes, which are lost."
+)
+# A lower bound below this fraction of the upper one is omitted: "at most 0.1", not "0.0004 to 0.1".
+LEAST_SHOWN: Final = 0.005
+
+
+def cautions_of(costs: Sequence[Cost]) -> list[Caution]:
+    return [caution for mark, caution in MARKS.items() if any(cost.mark == mark for cost in costs)]
+
+
+def label_of(option: Option, advice: Advice) -> str:
+    return f"{option.engine} k={option.k}" if advice.has_several_engines else f"k={option.k}"
+
+
+def metric_of(advice: Advice) -> str:
+    """Return what `main_cost` is added to."""
+    metrics = []
+    for engine in dict.fromkeys(option.engine for option in advice.options):
+        metric = shortened(advice.requests.get(engine, ""), 24) or "median"
+        swept = [option.k for option in advice.options_of(engine) if option.latency]
+        metrics.append(f"{metric} at k={swept[0]}" if len(swept) > 1 and swept[0] else metric)
+    return " or ".join(dict.fromkeys(metrics))
+
+
+def tables(advice: Advice) -> tuple[Table, Table, Table]:
+    """Return the evidence for the choice, and further results on failovers and on performance."""
+    return _evidence(advice), _failovers(advice), _performance(advice)
+
+
+def _by_quorum(advice: Advice, columns: Sequence[Column]) -> list[Column]:
+    """Leave out empty columns. If no other remains, there is no column of k either."""
+    filled = [column for column in columns if {*column.texts} - {ABSENT}]
+    labels = [label_of(option, advice) for option in advice.options]
+    return [words("quorum", labels, is_key=True), *filled] if filled else []
+
+
+def _evidence(advice: Advice) -> Table:
+    options = advice.options
+    costs = [main_cost(option, advice) for option in options]
+    downtimes = [of_quantity(option.drilled, DOWNTIME) for option in options]
+    columns = [
+        added_column(f"ms added to\n{literal(metric_of(advice))}", costs),
+        Column("writes lost\nin drills", [*map(_lost_in_drills, options)]),
+        Column("database\ndowntime", [*map(drills.database_downtime, downtimes)], rank=2),
+    ]
+    caption = MARGIN if any(cost.added and cost.added.interval for cost in costs) else ""
+    if any(option.outcome for option in options):
+        caption = EVIDENCE
+        columns += [
+            Column(
+                _of_chaos("failovers with\ndata loss", advice),
+                [*map(_lost, options)],
+                short=[*map(losing_failovers, options)],
+            ),
+            Column("forced\npromotions", [*map(_forced, options)], rank=2),
+        ]
+    if advice.conditions.requirements or advice.rate_needed:
+        answers = [ANSWERS[option.answer] for option in options]
+        columns.append(words("meets\nrequirements", answers, tones=TONES, rank=1))
+    else:
+        columns.append(_assessments(options))
+    return Table(columns=_by_quorum(advice, columns), caption=caption, look="main")
+
+
+def _failovers(advice: Advice) -> Table:
+    options = advice.options
+    columns, caption = [], ""
+    if any(option.outcome for option in options):
+        caption = FAILOVERS
+        columns += [
+            words(_of_chaos("writes lost", advice), [*map(_writes_lost, options)]),
+            words(_of_chaos("write downtime", advice), [*map(_downtime, options)]),
+        ]
+    nouns = {recorded_engine(option.engine).follower_noun for option in options}
+    followers = plural(nouns.pop()) if len(nouns) == 1 else "followers"
+    tolerated = [_tolerated_failures(option, advice) for option in options]
+    columns += [Column(f"max {followers} down", tolerated), *_losses_per_year(advice)]
+    return Table(
+        heading="Failovers at each k",
+        columns=_by_quorum(advice, columns),
+        caption=caption,
+        look="words",
+    )
+
+
+def _performance(advice: Advice) -> Table:
+    options = advice.options
+    p99 = [
+        cost_of(option, advice, "p99", advice.requests.get(option.engine, "")) for option in options
+    ]
+    changes = [option.latency.throughput if option.latency else None for option in options]
+    throughputs = [percent_change(change)[0] if change else ABSENT for change in changes]
+    columns = [Column("throughput change", throughputs), *_rates(options, advice.rate_unit)]
+    if any(cost.added and option.k for cost, option in zip(p99, options, strict=True)):
+        columns.insert(0, added_column("ms added to p99", p99))
+    return Table(
+        heading="Performance at each k",
+        columns=_by_quorum(advice, columns),
+        caption=" ".join(map(str, cautions_of(p99))),
+    )
+
+
+def _of_chaos(heading: str, advice: Advice) -> str:
+    return f"local {heading}" if advice.existing else heading
+
+
+def _tolerated_failures(option: Option, advice: Advice) -> str:
+    """A manager can lower k or exclude a follower, and an existing cluster may have one."""
+    engine = recorded_engine(option.engine)
+    if engine.agent_of or option.engine in advice.existing:
+        return ABSENT
+    return str(engine.tolerated_failures(option.followers, option.k))
+
+
+def _lost_in_drills(option: Option) -> str:
+    figure = figure_of(option.drilled, LOST)
+    if figure is None:
+        return ABSENT
+    lost = fixed(figure.interval.least, 0)
+    return f"≥ {lost}" if any(seen.most is None for seen in figure.observations) else lost
+
+
+def _assessments(options: Sequence[Option]) -> Column:
+    texts = [
+        ASSESSMENTS[option.answer] if option.is_tested or option.answer == MISSED else NOT_TESTED
+        for option in options
+    ]
+    return words("assessment", texts, tones=TONES, rank=1)
+
+
+def _forced(option: Option) -> str:
+    if option.outcome is None:
+        return NOT_TESTED
+    is_elected = OWN_RULE in recorded_engine(option.engine).promotes
+    return ABSENT if is_elected else f"{option.outcome.forced} of {option.outcome.faults}"
+
+
+def added_column(heading: str, costs: Sequence[Cost]) -> Column:
+    values = [cost.added.value if cost.added else None for cost in costs]
+    decimals = latency_decimals(values)
+    return Column(
+        heading,
+        [with_interval(cost.added, decimals, sign=True) + cost.mark for cost in costs],
+        short=[
+            fixed(value, decimals, sign=True) + cost.mark
+            for value, cost in zip(values, costs, strict=True)
+        ],
+        spares_at=2,
+    )
+
+
+def _losses_per_year(advice: Advice) -> list[Column]:
+    """Return this column if --require asks for it: injected faults are no sample of real ones."""
+    if all(requirement.quantity != LOSS_EVENTS for requirement in advice.conditions.requirements):
+        return []
+    heading = f"loss events per year, in {exact(advice.conditions.failures_per_year)} failovers"
+    return [words(heading, [loss_events(option) for option in advice.options])]
+
+
+def _rates(options: Sequence[Option], unit: str) -> list[Column]:
+    objectives = dict.fromkeys(option.sustained.objective for option in options if option.sustained)
+    return [
+        Column(
+            f"max {unit} ({literal(objective)})",
+            [
+                _rate(option.sustained)
+                if option.sustained and option.sustained.objective == objective
+                else "not measured"
+                for option in options
+            ],
+        )
+        for objective in objectives
+    ]
+
+
+def _rate(sustained: Sustained) -> str:
+    if sustained.limited_by:
+        return sustained_in_words("at-least" if sustained.rate else "unknown", sustained.rate)
+    return sustained_in_words(sustained.found, sustained.rate)
+
+
+def losing_failovers(option: Option) -> str:
+    return failovers_with_loss(option.outcome) if option.outcome else NOT_TESTED
+
+
+def _lost(option: Option) -> str:
+    # At k=0 losses depend on the link delays, so the bound of this run holds for no other network.
+    return (
+        losses_in_words(option.outcome) if option.outcome and option.k else losing_failovers(option)
+    )
+
+
+def _writes_lost(option: Option) -> str:
+    if option.outcome is None:
+        return NOT_TESTED
+    if option.writes_lost is None:
+        return "unknown" if option.outcome.lost else "none"
+    scaled = ""
+    if option.is_scaled:
+        scaled = " (scaled to your rate)"
+    elif rate := option.outcome.writes_per_s:
+        scaled = f" (at {estimated(rate)} writes/s)"
+    by_fault = option.outcome.lost_by_fault
+    if len(by_fault) < 2:  # noqa: PLR2004 - one fault type, or a run without counts by type
+        median, most = option.writes_lost
+        return f"median {median:,.0f}, max {most:,.0f}{scaled}"
+    scale = option.writes_lost[1] / max(map(max, by_fault.values()))
+    texts = (
+        f"{fault_name(fault, recorded_engine(option.engine))}: "
+        f"median {scale * statistics.median(lost):,.0f}, max {scale * lost[-1]:,.0f}"
+        for fault, lost in by_fault.items()
+    )
+    return f"{'; '.join(texts)}{scaled}"
+
+
+def _downtime(option: Option) -> str:
+    return (
+        downtimes_in_words(option.outcome, recorded_engine(option.engine))
+        if option.outcome
+        else NOT_TESTED
+    )
+
+
+def loss_events(option: Option) -> str:
+    if option.loss_events is None:
+        return ABSENT
+    low, high = option.loss_events
+    upper = exact(float(f"{high:.2g}"))
+    if not option.k:
+        return (
+            "depends on replication lag"
+            if low < LEAST_SHOWN * high
+            else f"at least {estimated(low)}"
+        )
+    return f"at most {upper}" if low < LEAST_SHOWN * high else f"{estimated(low)} to {upper}"
