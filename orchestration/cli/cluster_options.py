@@ -68,7 +68,8 @@ def cluster_group(
             "disk). postgres also has apply, valkey has waitaof, and mongodb has majority. "
             "PostgreSQL's names work too: remote_write (memory), on (fsync) and remote_apply "
             "(apply). Pass fsync to measure PostgreSQL's default setting. With a list, sweep "
-            "compares the levels. Default: memory (fsync for etcd).",
+            "compares the levels. With --attach, majority compares w=1 with w=majority. "
+            "Default: memory (fsync for etcd).",
         ),
         Option(
             "--scenario",
@@ -247,7 +248,8 @@ EXISTING_CLUSTER = (
         metavar="COMMAND",
         help="Shell command that sets k to $QUORUMETER_K, if a manager such as Patroni owns the "
         "setting. Quorumeter waits until the server shows that k, and restores the original k in "
-        "the same way. For PostgreSQL, MySQL and MariaDB.",
+        "the same way. On MongoDB, Valkey and Redis, the command reconfigures the application "
+        "behind -f instead.",
     ),
     password,
     confirmed,

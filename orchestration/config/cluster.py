@@ -207,7 +207,7 @@ class ClusterRequest:
         engine.check_place(place)
         spec = ClusterSpec(
             engine=engine.name,
-            ack=self.acks[0] if self.acks else next(iter(engine.acks)) if place == "local" else "",
+            ack=self._first_ack(),
             settings=engine.parse_settings(self.settings),
             links=self.links or (),
         )
@@ -239,6 +239,16 @@ class ClusterRequest:
             engine.check(replace(spec, ack=ack))
         return spec
 
+    def _first_ack(self) -> Ack:
+        engine = self.selected_engine
+        if self.acks:
+            return self.acks[0]
+        if self.selected_place == "local":
+            return next(iter(engine.acks))
+        if self.quorum_command and engine.attached_acks:
+            return engine.attached_acks[0]
+        return ""
+
     def _followers(self) -> int:
         engine = self.selected_engine
         if engine.axis == "size":
@@ -252,12 +262,18 @@ class ClusterRequest:
         return followers_of(self.links, self.followers, usual)
 
     def select_quorums(
-        self, spec: ClusterSpec, *, fixed_quorum: int | None = None, default: slice = slice(None)
+        self,
+        spec: ClusterSpec,
+        *,
+        fixed_quorum: int | None = None,
+        only_quorums: tuple[int, ...] = (),
+        default: slice = slice(None),
     ) -> tuple[int, ...]:
         """Return the write quorums to test.
 
         Args:
             fixed_quorum: k of an existing cluster on which it cannot be changed.
+            only_quorums: the values of k of an existing cluster that does not have all.
             default: the part of all possible k that is tested if the user named none.
         """
         engine = registry.find(spec.engine)
@@ -275,6 +291,8 @@ class ClusterRequest:
                     "its members. Choose the number of members with --size."
                 )
             return tuple(size // 2 for size in self.selected_sizes)
+        if only_quorums:
+            return self._select_among(only_quorums, spec, default)
         possible = engine.quorums(spec.followers, self.acks or ())
         if self.quorums is None:
             return tuple(possible[default] or possible)
@@ -282,6 +300,20 @@ class ClusterRequest:
             return tuple(possible)
         quorums = limits.parse_quorums(self.quorums, self.quorums_name, spec.followers)
         check_quorums(quorums, possible, engine, self.quorums_name)
+        return quorums
+
+    def _select_among(
+        self, possible: tuple[int, ...], spec: ClusterSpec, default: slice
+    ) -> tuple[int, ...]:
+        if self.quorums is None:
+            return possible[default]
+        if self.quorums == "all":
+            return possible
+        quorums = limits.parse_quorums(self.quorums, self.quorums_name, spec.followers)
+        if not set(quorums) <= set(possible):
+            engine = self.selected_engine
+            choices = series(f"{k} ({engine.client_setting(k, spec.ack)})" for k in possible)
+            raise UsageError(f"{self.quorums_name} can have only {choices} in this run. Omit it.")
         return quorums
 
 

@@ -20,6 +20,7 @@ def cluster_options(spec: ClusterSpec, engine: Engine, acks: Sequence[str]) -> d
             "--attach": spec.attached.url,
             "--follower": spec.attached.follower_urls,
             "--replica": spec.attached.replica_names,
+            "--ack": spec.ack if spec.ack in engine.attached_acks else None,
             "--set-quorum": spec.attached.quorum_command,
         }
     is_sized = engine.axis == "size"

@@ -260,6 +260,7 @@ def to_scenario(
     *,
     fresh_seed: int,
     fixed_quorum: int | None = None,
+    only_quorums: tuple[int, ...] = (),
     custom: CustomWorkload | None = None,
 ) -> Scenario:
     """Return the scenario of a request.
@@ -268,6 +269,7 @@ def to_scenario(
         cluster: the request's cluster, if an existing one had to be asked for its followers.
         fresh_seed: the seed if the user gave none.
         fixed_quorum: k of an existing cluster on which it cannot be changed.
+        only_quorums: the values of k of an existing cluster that does not have all.
         custom: the request's own workload, whose files have been read.
     """
     workload: Workload = "custom" if custom else request.workload or "writes"
@@ -297,7 +299,10 @@ def to_scenario(
         custom=custom,
         cluster=cluster,
         quorums=selection.select_quorums(
-            cluster, fixed_quorum=fixed_quorum, default=slice(int(is_seed), None)
+            cluster,
+            fixed_quorum=fixed_quorum,
+            only_quorums=only_quorums,
+            default=slice(int(is_seed), None),
         ),
         trials=_or(request.trials, 1 if is_seed or request.is_quick else DEFAULT_TRIALS),
         warmup_s=_or(request.warmup_s, 0.0 if is_seed else 1.0),

@@ -119,6 +119,15 @@ class Scenario(LoadSettings):
 
     def _check_custom(self) -> None:
         custom, engine = self.custom, self.engine
+        attached = self.cluster.attached
+        has_command = attached is not None and bool(attached.quorum_command)
+        has_application = custom is not None and custom.kind == "locust"
+        if has_command and engine.quorum_is_of == "client" and not has_application:
+            raise UsageError(
+                f"With {engine.display_name}, --set-quorum reconfigures your application, but this "
+                "load sends k itself. Omit --set-quorum, or pass the application's locustfile "
+                "with -f."
+            )
         if custom is None:
             return
         if self.is_quick:
@@ -133,7 +142,8 @@ class Scenario(LoadSettings):
                 f"--rate cannot be used with {custom.name}, whose users each wait for a response "
                 "before they send the next request (closed loop). Pass --users instead."
             )
-        custom.check_quorum_applies(engine)
+        if not has_command:
+            custom.check_quorum_applies(engine)
 
     def _check_thresholds(self) -> None:
         for threshold in parse_thresholds(self.thresholds, "--threshold"):

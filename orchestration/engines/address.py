@@ -103,3 +103,14 @@ def check_named_file(parameter: str, path: str, kind: FileKind) -> None:
         raise UsageError(why_unreadable(f"the file in {parameter}", error)) from None
     except (OSError, ValueError):
         return
+
+
+def with_parameters(address: str, values: Mapping[str, object]) -> str:
+    """Replace or add URL parameters, whatever their case. The others keep their spelling."""
+    start, _, query = address.partition("?")
+    replaced = {name.lower() for name in values}
+    kept = [
+        pair for pair in query.split("&") if pair and pair.partition("=")[0].lower() not in replaced
+    ]
+    added = [f"{name}={value}" for name, value in values.items()]
+    return f"{start}?{'&'.join(kept + added)}"

@@ -170,6 +170,21 @@ class ShowsQuorum(Protocol):
 
 
 @runtime_checkable
+class CountsClientWaits(Protocol):
+    """An existing cluster whose clients choose k, so ``--set-quorum`` changes the application."""
+
+    def declared_quorum(self) -> int:
+        """Return the application's k according to the address.
+
+        Raises:
+            UsageError: The address does not state it.
+        """
+
+    def client_waits(self) -> int:
+        """Return how often any client has waited for followers since the leader started."""
+
+
+@runtime_checkable
 class RevealsItself(Protocol):
     """An existing cluster, whose runs `advise` can match with its drills."""
 

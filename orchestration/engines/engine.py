@@ -174,6 +174,8 @@ class Engine:
         reports_waits: whether its clusters have the capability `ReportsWaits`.
         forced_rule: the rule that promotes a follower even if that can lose data.
         attached_faults: the faults that can be injected into an existing cluster.
+        attached_acks: the values of ``--ack`` that clients can request from an existing cluster.
+            ``--set-quorum`` implies the first.
         lag_unit: what the positions in its log count, in the singular.
         token_variable: the variable with a token that its nodes and clients read themselves. Such
             an engine takes no password.
@@ -243,6 +245,7 @@ class Engine:
     reports_waits: bool = False
     forced_rule: str = "most-received"
     attached_faults: tuple[str, ...] = ()
+    attached_acks: tuple[Ack, ...] = ()
     lag_unit: str = "entry"
     token_variable: str = ""
     how_to_set_ack: str = ""
@@ -349,6 +352,11 @@ class Engine:
         fastest = f"the fastest {noun}" if is_one else f"the {k} fastest {plural(noun)}"
         return self.waits_for.format(k=k, fastest=fastest)
 
+    def client_setting(self, k: int, ack: str) -> str:
+        """Return what clients send for this k, such as "w=majority"; "" if they send nothing."""
+        del k, ack
+        return ""
+
     def missing_client(self) -> str:
         """Return how to install the client library; "" if it is installed."""
         if not self.library or find_spec(self.library.partition("[")[0]):
@@ -454,7 +462,7 @@ class Engine:
     def _check_ack(self, spec: ClusterSpec) -> None:
         if spec.place == "local" and spec.ack not in self.acks:
             raise UsageError(f"--ack must be {series(self.acks, 'or')} for {self.name}.")
-        if spec.place != "local" and spec.ack:
+        if spec.place != "local" and spec.ack not in {"", *self.attached_acks}:
             option = "--attach" if spec.attached else f"--in {spec.place}"
             raise UsageError(
                 f"--ack cannot be used with {option}, because the cluster's own settings decide "

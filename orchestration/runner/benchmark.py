@@ -84,11 +84,16 @@ def resolve(request: SweepRequest, *, fresh_seed: int, needs_rate: bool = False)
         request, warnings = request.without_unused(workload.kind)
         for warning in warnings:
             print_problem(warning)
-    spec, fixed_quorum = resolve_cluster(
+    spec, fixed_quorum, only_quorums = resolve_cluster(
         request.cluster, default_delay_ms=default_delay_ms(request)
     )
     scenario = to_scenario(
-        request, spec, fresh_seed=fresh_seed, fixed_quorum=fixed_quorum, custom=workload
+        request,
+        spec,
+        fresh_seed=fresh_seed,
+        fixed_quorum=fixed_quorum,
+        only_quorums=only_quorums,
+        custom=workload,
     )
     custom.check_generator(scenario)
     return scenario

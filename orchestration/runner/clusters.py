@@ -17,7 +17,12 @@ from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
 from orchestration.engines.background import lookup
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.capabilities import ShowsQuorum, WarnsOwner, positions_of
+from orchestration.engines.capabilities import (
+    CountsClientWaits,
+    ShowsQuorum,
+    WarnsOwner,
+    positions_of,
+)
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.engines.protocol import Cluster
@@ -32,10 +37,11 @@ from orchestration.system.terminal import print_note, print_problem
 
 
 class ResolvedCluster(NamedTuple):
-    """A complete spec, and k if it is an existing cluster on which k cannot be changed."""
+    """A complete spec, and the values of k if an existing cluster has only one, or only some."""
 
     spec: ClusterSpec
     fixed_quorum: int | None = None
+    only_quorums: tuple[int, ...] = ()
 
 
 def resolve_cluster(
@@ -46,9 +52,12 @@ def resolve_cluster(
     if spec.attached is None:
         return ResolvedCluster(spec)
     with inspect_cluster(spec, _context_of(spec, request)) as cluster:
-        if request.quorum_command and not isinstance(cluster, ShowsQuorum):
+        if request.quorum_command and not isinstance(cluster, ShowsQuorum | CountsClientWaits):
             raise UsageError(f"--set-quorum cannot be used, because {_who_sets_k(spec)}. Omit it.")
         quorum = cluster.quorum()
+        only_quorums = cluster.only_quorums() if isinstance(cluster, AttachedCluster) else ()
+        if request.quorum_command and isinstance(cluster, CountsClientWaits):
+            cluster.declared_quorum()  # so that a dry run reports its absence too
         wants_other_k = quorum.is_fixed and request.quorums not in {None, str(quorum.k)}
         if wants_other_k and isinstance(cluster, AttachedCluster) and cluster.how_to_vary():
             raise UsageError(
@@ -58,7 +67,7 @@ def resolve_cluster(
             )
     spec = replace(spec, followers=followers_of(spec.links, quorum.followers, 0))
     is_fixed = quorum.is_fixed or find(spec.engine).axis == "size"
-    return ResolvedCluster(spec, quorum.k if is_fixed else None)
+    return ResolvedCluster(spec, quorum.k if is_fixed else None, only_quorums)
 
 
 def _who_sets_k(spec: ClusterSpec) -> str:

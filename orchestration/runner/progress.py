@@ -167,7 +167,7 @@ class LiveProgress(Progress):
 
     def trial_started(self, trial: PlannedTrial, index: int) -> None:
         super().trial_started(trial, index)
-        self.show(f"{_block(trial)}, k={trial.k} {trial.ack}".rstrip())
+        self.show(f"{_block(trial)}, {_quorum(trial)}")
         self._load = Text("warming up", style="dim")
 
     def row(self, row: TimelineRow) -> None:
@@ -188,11 +188,18 @@ class LiveProgress(Progress):
         return Group(self._bar, *filter(None, (self._load, self._replicas)))
 
 
+def _quorum(trial: PlannedTrial) -> str:
+    is_baseline_of_majority = trial.ack == "majority" and not trial.k
+    if trial.ack in {"", "memory"} or is_baseline_of_majority:
+        return f"k={trial.k}"
+    return f"k={trial.k} {trial.ack}"
+
+
 def describe_trial(trial: PlannedTrial, row: Mapping[str, Any]) -> str:
     """Return a trial's rate and latency, and what went wrong if anything did."""
     response_ms = row["response_ms"]
     parts = [
-        f"{_block(trial)} k={trial.k}{'' if trial.ack in {'', 'memory'} else f' {trial.ack}'}",
+        f"{_block(trial)} {_quorum(trial)}",
         f"{fixed(row['achieved_rate'], 1)}/s",
         f"p50 {_ms(response_ms['p50'])}",
         f"p99 {_ms(response_ms['p99'])}",

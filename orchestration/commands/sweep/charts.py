@@ -196,6 +196,8 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
     label = f"{plural(engine.follower_noun)} waited for (k)"
     names = {(followers + 1) // 2: "majority", followers: "all", 0: "async"}
+    if engine.quorum_is_of == "client":
+        names = {k: _client_settings(run, k) for k in ks}
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}
     if engine.axis == "size":
         label, names = "write quorum k", {k: count(2 * k + 1, "member") for k in ks}
@@ -205,6 +207,12 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     axes.set_xlabel("k" if is_narrow else label, labelpad=8)
     if len(ks) <= MANY_KS:
         _name_ticks(axes, {k: names[k] for k in ks if names.get(k)})
+
+
+def _client_settings(run: Run, k: int) -> str:
+    engine = wording.engine_of(run.manifest)
+    acks = {row.ack or run.manifest.ack for row in run.rows}
+    return " or ".join(sorted({engine.client_setting(k, ack) for ack in acks}))
 
 
 def _name_ticks(axes: Axes, names: dict[int, str]) -> None:

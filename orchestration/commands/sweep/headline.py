@@ -80,9 +80,13 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     if main is None:
         return "The run ended before it had a result", ""
     baseline, engine = same_except_k(configurations, main)[0], wording.engine_of(run.manifest)
-    size = f", {2 * main.k + 1} members" if engine.axis == "size" else ""
+    labels = [f"k={main.k}"]
+    if engine.axis == "size":
+        labels.append(f"{2 * main.k + 1} members")
+    if setting := engine.client_setting(main.k, main.ack):
+        labels.append(setting)
     action = f"waiting for {count(main.k, engine.follower_noun)}"
-    action = f"{action if main.k else 'replicating asynchronously'} (k={main.k}{size})"
+    action = f"{action if main.k else 'replicating asynchronously'} ({', '.join(labels)})"
     noun = wording.request_noun(run.manifest)
     subject = plural(noun if run.manifest.custom else main.operation.replace("_", "-"))
     results: tuple[Configuration | Operation, Configuration | Operation] = main, baseline

@@ -16,7 +16,7 @@ from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.registry import find
 from orchestration.engines.spec import ClusterSpec
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, UsageError
 from orchestration.runner.clusters import (
     ask_consent,
     differing_option,
@@ -54,8 +54,14 @@ def open_target(
 def _open(
     request: ClusterRequest, context: ClusterContext, stack: ExitStack, own_workload: str
 ) -> Target:
-    spec, _ = resolve_cluster(request)
+    spec, _, only_quorums = resolve_cluster(request)
     engine, is_attached = find(spec.engine), spec.attached is not None
+    if only_quorums or (request.quorum_command and engine.quorum_is_of == "client"):
+        option = "--set-quorum" if request.quorum_command else "--ack"
+        raise UsageError(
+            f"The live page cannot use {option} with an existing {engine.display_name} cluster. "
+            "Omit the option, or use quorumeter sweep."
+        )
     if not is_attached and (why_not := availability(engine).why_not):
         raise ClusterError(why_not)
     ask_consent(spec, request, own_workload=own_workload)

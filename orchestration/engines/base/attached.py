@@ -8,8 +8,13 @@ from typing import ClassVar, NamedTuple
 from orchestration.engines import journal
 from orchestration.engines import released_journal as released
 from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.base.quorum_command import QuorumCommand, refuse_unrestored
-from orchestration.engines.capabilities import ShowsQuorum, positions_of
+from orchestration.engines.base.quorum_command import (
+    ClientQuorumCommand,
+    QuorumCommand,
+    ServerQuorumCommand,
+    refuse_unrestored,
+)
+from orchestration.engines.capabilities import CountsClientWaits, ShowsQuorum, positions_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine
@@ -116,6 +121,10 @@ class AttachedCluster(BaseCluster):
         Raises:
             ClusterError: Something is missing; the message says what to do.
         """
+
+    def only_quorums(self) -> tuple[int, ...]:
+        """The values of k that the level of ``--ack`` has here; empty if it has all."""
+        return ()
 
     def why_fixed(self) -> str:
         """Why k cannot be changed, as a clause; "" if it can."""
@@ -259,6 +268,13 @@ class AttachedCluster(BaseCluster):
         if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
             refuse_unrestored(self, self.journal_key)
             now = f"k={self.configured_quorum()}. It sets each k by running: {command}"
+        elif command and isinstance(self, CountsClientWaits):
+            original = self.engine.client_setting(self.declared_quorum(), self.spec.ack)
+            return (
+                f"The run reconfigures your application, and ends with the URL's setting "
+                f"({original}). At k=0, its writes wait for no {self.engine.follower_noun}. The "
+                f"run sets each k by running: {command}"
+            )
         elif now:
             now += "."
         else:
@@ -288,7 +304,13 @@ class AttachedCluster(BaseCluster):
             )
         if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
             refuse_unrestored(self, self.journal_key)
-            self._quorum_command = QuorumCommand(command, self, self.context, self.journal_key)
+            self._quorum_command = ServerQuorumCommand(
+                command, self, self.context, self.journal_key
+            )
+        elif command and isinstance(self, CountsClientWaits):
+            self._quorum_command = ClientQuorumCommand(
+                command, self, self.context, self.journal_key
+            )
         self._record_setting(dict(self.setting()))
         self.make_place()
 

@@ -1,22 +1,23 @@
-"""Changes k with the user's own command, for a cluster whose manager owns the setting."""
+"""Changes k with the user's own command, if a manager or the application owns the setting."""
 
 import os
 import re
 import tempfile
 import time
+from abc import ABC, abstractmethod
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from orchestration import shell
 from orchestration.engines import journal
-from orchestration.engines.capabilities import ShowsQuorum, quorum_setting_of
+from orchestration.engines.capabilities import CountsClientWaits, ShowsQuorum, quorum_setting_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.polling import holds_within
 from orchestration.errors import ClusterError
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.system import user_command
-from orchestration.text import exact
+from orchestration.text import count, exact
 
 COMMAND_TIMEOUT_S = 120.0
 EFFECT_TIMEOUT_S = 60.0
@@ -28,20 +29,15 @@ SHOWN_CHARACTERS: Final = 1_000
 SECRET_NAME: Final = re.compile("PASSWORD|_PWD|SECRET|TOKEN")
 
 
-class QuorumCommand:
-    """The command of ``--set-quorum``. Only the server's own setting proves that it has worked.
-
-    Creating it records the server's k in the journal, as the one to restore.
+class QuorumCommand(ABC):
+    """The command of ``--set-quorum``. Creating it records the k to restore in the journal.
 
     Args:
         key: identifies the cluster in the journal.
     """
 
-    def __init__(
-        self, command: str, cluster: ShowsQuorum, context: ClusterContext, key: str
-    ) -> None:
-        self._command, self._cluster, self._context, self._key = command, cluster, context, key
-        self._original = self._requested = cluster.configured_quorum()
+    def __init__(self, command: str, original: int, context: ClusterContext, key: str) -> None:
+        self._command, self._original, self._context, self._key = command, original, context, key
         self._by_hand = shell.with_variables(command, self._variables(self._original), Path.cwd())
         journal.record_settings(
             _journal_key(key),
@@ -49,6 +45,61 @@ class QuorumCommand:
             reminder=f"A run on {key} ended before it restored k={self._original}. Unless you "
             f"have restored it since, run: {self._by_hand}",
         )
+
+    @abstractmethod
+    def set(self, k: int) -> None:
+        """Put k into effect before a trial."""
+
+    @abstractmethod
+    def check_unchanged(self) -> None:
+        """Raise `ClusterError` if the trial since `set` is known to have had another k."""
+
+    @abstractmethod
+    def restore(self) -> None:
+        """Set the original k, or raise a `ClusterError` with the command to run."""
+
+    def _variables(self, k: int) -> dict[str, str]:
+        return {"QUORUMETER_K": str(k), "QUORUMETER_ORIGINAL_K": str(self._original)}
+
+    def _run(self, k: int) -> str:
+        """Run the command, and return its last lines as the end of an error message."""
+        with tempfile.TemporaryFile("a+b") as output:
+            child = user_command.start(self._command, self._variables(k), output)
+            try:
+                is_in_time = holds_within(
+                    COMMAND_TIMEOUT_S,
+                    lambda: (
+                        child.poll() is not None
+                        or user_command.size_of(output) > user_command.MAX_OUTPUT_BYTES
+                    ),
+                )
+            finally:
+                if (exit_code := child.poll()) is None:
+                    user_command.stop(child)
+            secrets = [value for name, value in os.environ.items() if SECRET_NAME.search(name)]
+            printed = user_command.end_of(output, [self._context.secret, *secrets])
+        text = mask_urls(printed.decode(errors="replace"))[-SHOWN_CHARACTERS:]
+        lines = text.strip().splitlines()[-SHOWN_LINES:]
+        ending = "\n  ".join([" Its output ends with:", *lines]) + "\n" if lines else ""
+        if exit_code == 0:
+            return ending
+        if exit_code is not None:
+            problem = f"exited with code {exit_code}"
+        elif is_in_time:
+            problem = "was stopped because it printed too much"
+        else:
+            problem = f"was stopped because it ran longer than {exact(COMMAND_TIMEOUT_S)} s"
+        raise ClusterError(f"The --set-quorum command for k={k} {problem}.{ending}")
+
+
+class ServerQuorumCommand(QuorumCommand):
+    """Changes a server through its manager. Only the server's setting proves that it has worked."""
+
+    def __init__(
+        self, command: str, cluster: ShowsQuorum, context: ClusterContext, key: str
+    ) -> None:
+        super().__init__(command, cluster.configured_quorum(), context, key)
+        self._cluster, self._requested = cluster, self._original
 
     def set(self, k: int) -> None:
         """Return once the server shows k.
@@ -102,9 +153,6 @@ class QuorumCommand:
             )
         journal.forget_settings(_journal_key(self._key))
 
-    def _variables(self, k: int) -> dict[str, str]:
-        return {"QUORUMETER_K": str(k), "QUORUMETER_ORIGINAL_K": str(self._original)}
-
     def _shown(self) -> int | None:
         with suppress(ClusterError):
             return self._cluster.configured_quorum()
@@ -118,35 +166,54 @@ class QuorumCommand:
         is_stable = setting == quorum_setting_of(self._cluster)
         return has_followers and is_stable and self._shown() == k
 
-    def _run(self, k: int) -> str:
-        """Run the command, and return its last lines as the end of an error message."""
-        with tempfile.TemporaryFile("a+b") as output:
-            child = user_command.start(self._command, self._variables(k), output)
-            try:
-                is_in_time = holds_within(
-                    COMMAND_TIMEOUT_S,
-                    lambda: (
-                        child.poll() is not None
-                        or user_command.size_of(output) > user_command.MAX_OUTPUT_BYTES
-                    ),
-                )
-            finally:
-                if (exit_code := child.poll()) is None:
-                    user_command.stop(child)
-            secrets = [value for name, value in os.environ.items() if SECRET_NAME.search(name)]
-            printed = user_command.end_of(output, [self._context.secret, *secrets])
-        text = mask_urls(printed.decode(errors="replace"))[-SHOWN_CHARACTERS:]
-        lines = text.strip().splitlines()[-SHOWN_LINES:]
-        ending = "\n  ".join([" Its output ends with:", *lines]) + "\n" if lines else ""
-        if exit_code == 0:
-            return ending
-        if exit_code is not None:
-            problem = f"exited with code {exit_code}"
-        elif is_in_time:
-            problem = "was stopped because it printed too much"
-        else:
-            problem = f"was stopped because it ran longer than {exact(COMMAND_TIMEOUT_S)} s"
-        raise ClusterError(f"The --set-quorum command for k={k} {problem}.{ending}")
+
+class ClientQuorumCommand(QuorumCommand):
+    """Changes an application. The server shows only whether some client waits, not with which k."""
+
+    def __init__(
+        self, command: str, cluster: CountsClientWaits, context: ClusterContext, key: str
+    ) -> None:
+        super().__init__(command, cluster.declared_quorum(), context, key)
+        self._cluster = cluster
+        self._applied: int | None = None
+        self._waits_before = 0
+
+    def set(self, k: int) -> None:
+        self._apply(k)
+        self._waits_before = self._cluster.client_waits()
+
+    def check_unchanged(self) -> None:
+        waits = self._cluster.client_waits() - self._waits_before
+        if self._applied and not waits:
+            raise ClusterError(
+                f"No client waited for replication during a trial at k={self._applied}, which is "
+                "therefore discarded. Check that the --set-quorum command reconfigures the "
+                "application, and that the locustfile makes it write to this cluster."
+            )
+        if not self._applied and waits:
+            self._context.say(
+                f"Clients waited for replication {count(waits, 'time')} during a trial at k=0. If "
+                "that was your application, the measured cost is too low."
+            )
+
+    def restore(self) -> None:
+        k = self._original
+        if self._applied != k:
+            self._context.say(f"Restoring k={k} with the --set-quorum command.")
+        try:
+            self._apply(k)
+        except ClusterError as problem:
+            raise ClusterError(
+                f"The application may not have its original k={k}. {problem}\n"
+                f"To restore it, run: {self._by_hand}"
+            ) from problem
+        journal.forget_settings(_journal_key(self._key))
+
+    def _apply(self, k: int) -> None:
+        if k != self._applied:
+            self._applied = None  # a command that fails may still have had an effect
+            self._run(k)
+            self._applied = k
 
 
 def refuse_unrestored(cluster: ShowsQuorum, key: str) -> None:

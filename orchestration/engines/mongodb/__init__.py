@@ -5,9 +5,11 @@ from typing import Final
 from orchestration.engines.address import check_parameters
 from orchestration.engines.engine import OWN_RULE, Engine, Manual, Program
 from orchestration.engines.mongodb.address import (
+    DEFAULT_PORT,
     SRV_SCHEME,
     ConnectionString,
     check_connection_string,
+    w_of,
 )
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
@@ -32,6 +34,13 @@ class MongoEngine(Engine):
         check_parameters(query, self.url_parameters or {}, self.name, option)
         check_connection_string(address, option)
         return address
+
+    def cluster_address(self, url: str) -> str:
+        hosts = ConnectionString.split(url).hosts.lower().split(",")
+        return ",".join(sorted({host.removesuffix(f":{DEFAULT_PORT}") for host in hosts}))
+
+    def client_setting(self, k: int, ack: str) -> str:
+        return f"w={w_of(k, ack)}"
 
     def check(self, spec: ClusterSpec) -> None:
         super().check(spec)
@@ -58,7 +67,8 @@ MONGODB: Final = MongoEngine(
             "the secondary and the primary have both flushed the write to their journals (j: true)"
         ),
         "majority": (
-            'a majority of the members have flushed the write to their journals (w: "majority")'
+            'a majority of the members have flushed the write to their journals (w: "majority"); '
+            "k=0 stands for w: 1"
         ),
     },
     library="pymongo",
@@ -83,6 +93,8 @@ MONGODB: Final = MongoEngine(
     leader_noun="primary",
     follower_noun="secondary",
     default_ack="majority",
+    attached_acks=("majority",),
+    how_to_set_ack="The exception is --ack majority alone, which compares w=1 with w=majority.",
     needs_majority=True,
     largest_followers=6,
     url_parameters={

@@ -6,12 +6,13 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Self
 from urllib.parse import parse_qsl, quote, urlencode
 
-from orchestration.engines.address import split_single_host
+from orchestration.engines.address import split_single_host, with_parameters
 from orchestration.errors import UsageError
 from orchestration.load.contract.mongodb import (
     options_of,
 )
 
+DEFAULT_PORT: Final = 27017
 SRV_SCHEME: Final = "mongodb+srv"
 FORMS: Final = (
     "mongodb://USER@HOST:PORT, mongodb://USER@HOST:PORT,HOST:PORT/?replicaSet=NAME, or "
@@ -61,6 +62,10 @@ class ConnectionString(NamedTuple):
         default = "false" if "replicaset" in self.options else "true"
         return self.is_one_host and self.options.get("directconnection", default) == "true"
 
+    def with_options(self, values: Mapping[str, object]) -> str:
+        url = f"{self.scheme}://{self.login}{self.hosts}/{self.database}?{self.query}"
+        return with_parameters(url, values)
+
     def with_hosts(self, hosts: str, resolved_options: Mapping[str, Any]) -> str:
         """Return a ``mongodb://`` URL that logs in to these hosts as this address would.
 
@@ -82,6 +87,11 @@ class ConnectionString(NamedTuple):
         ]
         query = urlencode(options, safe="/,:$", quote_via=quote)
         return f"mongodb://{self.login}{hosts}/{self.database}{query and f'?{query}'}"
+
+
+def w_of(k: int, ack: str) -> str:
+    """Return the value of the option ``w``, which counts the primary."""
+    return "majority" if k and ack == "majority" else str(k + 1)
 
 
 def check_connection_string(address: str, option: str) -> None:

@@ -13,23 +13,26 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlencode, urlsplit
 
+from msgspec.structs import replace
+
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.cluster import by_location
 from orchestration.engines.base.connections import ConnectedCluster, close_all
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.base.ownership import write_secret
 from orchestration.engines.mongodb import MONGODB, runbook
-from orchestration.engines.mongodb.address import ConnectionString
+from orchestration.engines.mongodb.address import ConnectionString, w_of
 from orchestration.engines.mongodb.client import (
     create_client,
     find_primary,
     translated_errors,
 )
+from orchestration.engines.mongodb.privileges import grant, missing_roles
 from orchestration.engines.mongodb.revealed import reveal
 from orchestration.engines.polling import wait_until
 from orchestration.engines.probe import TABLE_PREFIX
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
-from orchestration.errors import ClusterError, RefusedError
+from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.mongodb import (
     CLIENT_ADDRESS_TAG,
     CONNECT_TIMEOUT_MS,
@@ -39,6 +42,7 @@ from orchestration.load.contract.mongodb import (
     reply_of,
 )
 from orchestration.system.network import HOST
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -53,10 +57,10 @@ COLLECTION = "kv"
 ALONE = {"writeConcern": {"w": 1}}
 # For each option, the only value that the load honors, and why.
 REPLACED_OPTIONS = {
-    "w": ("majority", "each trial sets w = k + 1"),
     "readPreference": ("primary", "--read-from selects the members"),
     **dict.fromkeys(NO_RETRIES, ("false", "a retry would hide an error")),
 }
+COMPARISON_HINT = "To compare w=1 with w=majority, use sweep with --ack majority."
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
 
@@ -250,23 +254,9 @@ class MongoCluster(MongoServers, ElectingCluster):
 # --------------------------------------------------------------------------------------------------
 # An existing replica set.
 
-# What a run does to its collection.
-ACTIONS = frozenset(
-    {
-        "collStats",
-        "createCollection",
-        "dropCollection",
-        "find",
-        "insert",
-        "listCollections",
-        "remove",
-        "update",
-    }
-)
-
 
 class AttachedMongo(MongoServers, AttachedCluster):
-    """An existing replica set; the URL says whether writes wait for journals or for a majority."""
+    """An existing replica set. The URL has the write concern, apart from what k changes."""
 
     place = "the database quorumeter"
 
@@ -291,21 +281,17 @@ class AttachedMongo(MongoServers, AttachedCluster):
         self._ask(self.leader_url, {"drop": COLLECTION, **ALONE}, DATABASE)
 
     def examine(self) -> None:
+        """Name all missing roles at once."""
         command = {"connectionStatus": 1, "showPrivileges": True}
-        user = self._ask(self.leader_url, command)["authInfo"]
-        ours = [{"db": name, "collection": ""} for name in (DATABASE, "")] + [{"anyResource": True}]
-        privileges = [
-            privilege
-            for privilege in user["authenticatedUserPrivileges"]
-            if privilege["resource"] in ours
-        ]
-        # Without a user, `quorum` has already failed, unless authentication is disabled.
-        if user["authenticatedUsers"] and ACTIONS.difference(
-            *(privilege["actions"] for privilege in privileges)
-        ):
-            raise ClusterError(
-                f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
-                f"{DATABASE}. Grant it the role readWrite on {DATABASE}."
+        login = self._ask(self.leader_url, command)["authInfo"]
+        # Without a user, any other command fails, unless authentication is disabled.
+        if not login["authenticatedUsers"]:
+            return
+        user = login["authenticatedUsers"][0]
+        if roles := missing_roles(login["authenticatedUserPrivileges"]):
+            raise RefusedError(
+                f"Cannot measure {self.leader_url}: the user lacks privileges. As an "
+                f"administrator, run this in mongosh: {grant(user['db'], user['user'], roles)}"
             )
 
     def quorum(self) -> Quorum:
@@ -327,13 +313,55 @@ class AttachedMongo(MongoServers, AttachedCluster):
                     f"{hello['setName']} without directConnection."
                 )
             raise ClusterError(f"{self.leader_url} is {role}. {advice}")
-        status, counted = self._status(self.leader_url), self.counted()
+        try:
+            status, counted = self._status(self.leader_url), self.counted()
+        except RefusedError:
+            self.examine()  # its message says what to do
+            raise
         followers = sum(m["state"] == SECONDARY and m["name"] in counted for m in status["members"])
-        if self.ack() == "majority":
+        if self.why_fixed():
             return Quorum(
                 min(status["writeMajorityCount"] - 1, followers), followers, is_fixed=True
             )
         return Quorum(0, followers)
+
+    @property
+    def _compares_majority(self) -> bool:
+        return self.spec.ack == "majority"
+
+    def _majority_quorum(self) -> int:
+        k: int = self._status(self.leader_url)["writeMajorityCount"] - 1
+        if not k:
+            self.refuse_for("the primary alone is a majority. Add a voting secondary")
+        if k > (followers := self.quorum().followers):
+            self.refuse_for(
+                f"w=majority waits for {count(k, 'secondary')}, but the run can count on "
+                f"{followers}. Start those that are down, or include excluded ones with --replica"
+            )
+        return k
+
+    def only_quorums(self) -> tuple[int, ...]:
+        return (0, self._majority_quorum()) if self._compares_majority else ()
+
+    def set_quorum(self, k: int) -> None:
+        super().set_quorum(k)
+        if self._compares_majority:
+            # The load generator sends w = k + 1 unless its URL has w=majority.
+            address = ConnectionString.split(self.leader_url)
+            self.leader_url = address.with_options({"w": w_of(k, self.spec.ack)})
+
+    def declared_quorum(self) -> int:
+        w = ConnectionString.split(self.location.url).options.get("w")
+        if w not in {"1", "majority"}:
+            raise UsageError(
+                "--set-quorum must restore your application's write concern, which Quorumeter "
+                "cannot see. State it in the URL of --attach, as w=1 or w=majority."
+            )
+        return self._majority_quorum() if w == "majority" else 0
+
+    def client_waits(self) -> int:
+        metrics = self._ask(self.leader_url, {"serverStatus": 1})["metrics"]
+        return int(metrics["getLastError"]["wtime"]["num"])
 
     def replicas(self) -> list[Replica]:
         members = self._ask(self.leader_url, {"replSetGetConfig": 1})["config"]["members"]
@@ -357,6 +385,10 @@ class AttachedMongo(MongoServers, AttachedCluster):
             for name, (honored, reason) in REPLACED_OPTIONS.items()
             if options.get(name.lower(), honored) != honored
         ]
+        if self._compares_majority:
+            sentences.append(f"k=0 stands for w=1, and k={self._majority_quorum()} for w=majority.")
+        elif not self.why_fixed():
+            sentences.append(f"Each trial sets w = k + 1. {COMPARISON_HINT}")
         if len(self.replicas()) > len(self.counted()):
             sentences.append(
                 "With a numeric w, any secondary can acknowledge a write, even an excluded one."
@@ -370,23 +402,24 @@ class AttachedMongo(MongoServers, AttachedCluster):
         )
 
     def revealed(self) -> Revealed:
-        """Each trial sends its own w, unless the URL asks for a majority."""
-        w = "majority" if self.ack() == "majority" else None
-        return reveal(lambda name: self._ask(self.leader_url, {name: 1}), w)
+        """Each trial sends its own w, unless the URL fixes it."""
+        address = ConnectionString.split(self.location.url)
+        revealed = reveal(lambda name: self._ask(self.leader_url, {name: 1}), address)
+        return revealed if self.why_fixed() else replace(revealed, quorum=None)
 
     def why_fixed(self) -> str:
-        return "the URL specifies w=majority"
+        is_fixed = not self._compares_majority and self.ack() == "majority"
+        return "the URL specifies w=majority" if is_fixed else ""
+
+    def how_to_vary(self) -> str:
+        return COMPARISON_HINT
 
     def ack(self) -> str:
         with self._client(self.leader_url) as client:
             concern = client.write_concern.document
-        return (
-            "majority"
-            if concern.get("w") == "majority"
-            else "fsync"
-            if concern.get("j")
-            else "memory"
-        )
+        if self._compares_majority or concern.get("w") == "majority":
+            return "majority"
+        return "fsync" if concern.get("j") else "memory"
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting

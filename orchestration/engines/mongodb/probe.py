@@ -8,6 +8,7 @@ from typing import Any, Final
 from urllib.parse import unquote_plus
 
 import pymongo
+from msgspec.structs import replace
 from pymongo import errors
 from pymongo.server_description import ServerDescription
 
@@ -22,7 +23,8 @@ from orchestration.engines.mongodb.client import (
     resolve_seeds,
     state_of,
 )
-from orchestration.engines.mongodb.revealed import reveal
+from orchestration.engines.mongodb.revealed import W, reveal
+from orchestration.engines.polling import holds_within
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -33,6 +35,7 @@ from orchestration.engines.probe import (
     Session,
     Symptom,
 )
+from orchestration.engines.revealed import Revealed
 from orchestration.load.contract.mongodb import (
     DATABASE,
     NO_RETRIES,
@@ -42,6 +45,11 @@ from orchestration.load.contract.mongodb import (
 )
 
 _CLOSE_TIMEOUT_S: Final = 1.0
+_DISCOVERY_TIMEOUT_S: Final = 1.0
+_UNKNOWN_QUORUM: Final = (
+    "This user cannot read how many secondaries the drill's writes wait for, so the drill cannot "
+    "support a recommendation. Grant it the role clusterMonitor, or add w to a URL that lacks it."
+)
 _MIN_PAUSE_S: Final = 0.001
 # These replace the options of the URL.
 _OVERRIDES: Final[Mapping[str, Any]] = {
@@ -105,8 +113,10 @@ class MongoSession:
     def describe(self) -> ServerInfo:
         with _probe_errors(self._client):
             version = self._command("buildInfo")["version"]
-            concern = self._client.write_concern.document
-            w = concern["w"] if "w" in concern else self._default_w()
+            revealed = self._reveal()
+            w = revealed.settings.get(W)
+            if w == "0":
+                w = "1"
             notes = [f"write concern {self._write_concern(w)}"]
             if self._parts.options.get("retrywrites") != "false":
                 notes.append("retryWrites is turned off, because a retry would hide an error")
@@ -114,15 +124,16 @@ class MongoSession:
                 notes.append("only the URL's host is used, without discovery of other members")
         # The primary alone may satisfy a custom write concern.
         replication: Replication | None = None
-        if w == "majority" or isinstance(w, int):
-            replication = "asynchronous" if w in {0, 1} else "synchronous"
+        if w == "majority" or revealed.quorum is not None:
+            replication = "asynchronous" if w == "1" else "synchronous"
         return ServerInfo(
             MONGODB.name,
             f"MongoDB {version}",
             "; ".join(notes),
             replication=replication,
-            revealed=reveal(_probe_errors()(self._command), w),
-            client_setting="the server's default w" if w is None else f"w={w or 1}",
+            revealed=revealed,
+            caveat=_UNKNOWN_QUORUM if w in {None, "majority"} and revealed.quorum is None else "",
+            client_setting="the server's default w" if w is None else f"w={w}",
         )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
@@ -200,11 +211,18 @@ class MongoSession:
         others = [f"{names[key]}={json.dumps(concern[key])}" for key in names if key in concern]
         return ", ".join([text, *others])
 
-    def _default_w(self) -> object:
-        try:
-            return self._command("getDefaultRWConcern").get("defaultWriteConcern", {}).get("w", 1)
-        except errors.OperationFailure:
-            return None
+    def _reveal(self) -> Revealed:
+        revealed = reveal(_probe_errors()(self._command), self._parts)
+        if revealed.followers is not None or self._parts.is_direct:
+            return revealed
+
+        def have_all_responded() -> bool:
+            members = self._client.topology_description.server_descriptions().values()
+            return all(map(_has_responded, members))
+
+        holds_within(_DISCOVERY_TIMEOUT_S, have_all_responded)
+        # A secondary that this machine cannot reach may still replicate, so 0 would prove nothing.
+        return replace(revealed, followers=len(self._client.secondaries) or None)
 
     def _command(self, name: str) -> Mapping[str, Any]:
         return self._client.admin.command(name, read_preference=self._client.read_preference)

@@ -1,11 +1,17 @@
 """MongoDB: the write concern, which clients send with each write."""
 
+import json
+from collections.abc import Iterator
+from typing import Final
 from urllib.parse import urlencode
 
+from orchestration.engines.mongodb.address import ConnectionString, w_of
+from orchestration.engines.mongodb.revealed import DATA_VOTERS, OPTIONS, VOTERS, W
 from orchestration.engines.runbook import Policy, Runbook, Step, if_too_few, left_out_clause
-from orchestration.load.contract.mongodb import (
-    WAIT_TIMEOUT_MS,
-)
+from orchestration.load.contract.mongodb import WAIT_TIMEOUT_MS, options_of
+from orchestration.text import count
+
+_COUNT_WAITS: Final = 'db.adminCommand({"serverStatus": 1}).metrics.getLastError.wtime.num'
 
 
 def parameters(policy: Policy) -> dict[str, str | int]:
@@ -19,58 +25,130 @@ def parameters(policy: Policy) -> dict[str, str | int]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    members = policy.followers + 1
-    majority = members // 2 + 1
-    election_ms = policy.setting("electionTimeoutMillis")
-    left_out = (
-        f"{left_out_clause(policy)}. If an excluded member has a vote, the majority is larger "
-        "than this memo assumes, and its latency was not measured. In that case, repeat the "
-        "sweep with `w=majority` in the URL."
+    """Only the runs' addresses are known, so the change is never taken to be in force."""
+    options = _options(policy)
+    setting = f"`w={options['w']}`"
+    change = Step(
+        "Save the application's connection string. Then set these options in it, unless it has "
+        "them already. A write concern in the application's code overrides them.",
+        urlencode(options),
+    )
+    unblock = Step(
+        "Set this in the application's connection string until the secondaries are back. A "
+        "failover can then lose writes. It does not help once the primary has stepped down: "
+        "restart a majority of the members.",
+        "w=1",
+    )
+    election = Step(
+        "The members elect a new primary if a majority of them can reach each other. Clients find "
+        "it if their connection string names the replica set."
     )
     return Runbook(
-        configuration=(
-            Step(
-                "Add these options to the connection string of every client. The servers need no "
-                "change.",
-                urlencode(parameters(policy)),
-            ),
-        ),
-        verification=(
-            Step(
-                f"In `mongosh`, check that `writeMajorityCount` is {majority}, and that at least "
-                f"{policy.k} of the `members` have the `stateStr` `SECONDARY`.",
-                'db.adminCommand({"replSetGetStatus": 1})',
-                "javascript",
-            ),
-        ),
-        conditions=(
-            (
-                "The guarantee applies only to clients that use this write concern. A write "
-                "that reports a write concern error is not undone, but can be rolled back "
-                "later."
-            ),
-            *[left_out] * bool(policy.left_out),
-        ),
+        title=f"Use {setting}",
+        now=_now(policy),
+        configuration=(change,),
+        verification=tuple(_verification(policy)),
+        rollback=(_undo(policy),),
+        emergency=(unblock,) if policy.k else (),
+        after_failover=_after_failover(policy, setting),
+        drill_url=ConnectionString.split(policy.url).with_options(options) if policy.url else "",
+        conditions=tuple(_conditions(policy)),
         too_few=(
-            f"{if_too_few(policy)}, writes report an error after at most "
-            f"{WAIT_TIMEOUT_MS // 1_000} s. If fewer than {majority} members are reachable, the "
-            "primary also steps down."
+            f"{if_too_few(policy)}, each write waits {WAIT_TIMEOUT_MS // 1_000} s and fails. "
+            "Waiting writes can fill the application's pool and stop its reads too. If the primary "
+            "steps down, requests wait for the driver's `serverSelectionTimeoutMS` instead."
         ),
-        downtime_notes=(
-            f"The runs used `electionTimeoutMillis: {election_ms}`; the default is 10000.",
-        )
-        * (election_ms != "10000"),
-        failover=(
-            Step(
-                f"The members elect a new primary automatically if at least {majority} of the "
-                f"{members} members can reach each other. Clients find the new primary if "
-                "their connection string names the replica set."
-            ),
-        ),
-        rollback=(
-            Step(
-                "Remove the options. Clients then use the server's default write concern, which is "
-                '`w: "majority"` since MongoDB 5.0 in a replica set without arbiters.'
-            ),
-        ),
+        downtime_notes=tuple(_downtime_notes(policy)),
+        failover=(election,),
     )
+
+
+def _options(policy: Policy) -> dict[str, str | int]:
+    if not policy.k:
+        return {"w": 1}
+    options = parameters(policy)
+    if policy.is_existing:
+        options.pop("readConcernLevel", None)  # only local runs use it
+    return options
+
+
+def _now(policy: Policy) -> str:
+    settings = policy.now.settings
+    if W not in settings:
+        return ""
+    unseen = "Quorumeter cannot see the application's write concern."
+    if "w" in options_of(settings[OPTIONS]):
+        return f"The newest run's address has `w={settings[W]}`. {unseen}"
+    return f"The server's default is `w={settings[W]}`. {unseen}"
+
+
+def _verification(policy: Policy) -> Iterator[Step]:
+    growth = "must grow by at least one for each" if policy.k else "must not grow with each"
+    yield Step(
+        "In `mongosh` on the primary, run this twice while only the application writes. It counts "
+        f"waits for secondaries, and {growth} write or transaction.",
+        _COUNT_WAITS,
+        "javascript",
+    )
+    if not policy.k:
+        return
+    # A write that changes nothing waits until the primary's newest write is replicated.
+    command = {
+        "delete": "quorumeter_verify",
+        "deletes": [{"q": {"_id": {"$in": []}}, "limit": 1}],
+        "writeConcern": {"w": policy.followers + 1, "wtimeout": WAIT_TIMEOUT_MS},
+    }
+    text = (
+        "Then run this, which deletes nothing. It reports a write concern error unless the "
+        f"application's writes reach {count(policy.followers, 'secondary')}."
+    )
+    if policy.left_out:
+        text += " An excluded secondary counts too, so add 1 to `w` for each that is not delayed."
+    yield Step(text, f"db.runCommand({json.dumps(command)})", "javascript")
+
+
+def _undo(policy: Policy) -> Step:
+    text = "Restore the connection string that you saved."
+    # Later readings can be experiments with other values.
+    for reading in policy.readings:
+        options = reading.settings.get(OPTIONS, "")
+        if options_of(options).get("w") not in {None, w_of(policy.k, policy.ack)}:
+            return Step(f"{text} An earlier run's address had this write concern.", options)
+    return Step(text)
+
+
+def _after_failover(policy: Policy, setting: str) -> str:
+    """Judge the members that outlive the primary. Arbiters vote, but acknowledge no writes."""
+    survivors = policy.followers + len(policy.left_out)
+    votes = [reading.settings for reading in policy.readings if VOTERS in reading.settings]
+    if votes:
+        voters, data_voters = int(votes[-1][VOTERS]), int(votes[-1][DATA_VOTERS])
+        voting_survivors, arbiters = min(survivors, data_voters - 1), voters - data_voters
+        if voting_survivors + arbiters <= voters // 2:
+            return (
+                "The other members are too few to elect a primary, so writes with any `w` fail "
+                "until the failed member returns. Accept that, or add a secondary."
+            )
+        if policy.ack == "majority":
+            survivors = voting_survivors
+    if survivors > policy.k or not policy.k:
+        return ""
+    unprotected = " continue unprotected with `w=1`," if votes else ""
+    return (
+        f"Too few secondaries remain, so every write with {setting} fails until the failed member "
+        f"returns. Accept that,{unprotected} or add a secondary."
+    )
+
+
+def _conditions(policy: Policy) -> Iterator[str]:
+    yield (
+        "The guarantee applies only to clients that use this write concern. A write that reports "
+        "a write concern error remains on the primary."
+    )
+    if policy.left_out:
+        yield f"{left_out_clause(policy)}. If an excluded member has a vote, it counts too."
+
+
+def _downtime_notes(policy: Policy) -> Iterator[str]:
+    if (election_ms := policy.setting("electionTimeoutMillis")) != "10000":
+        yield f"The runs used `electionTimeoutMillis: {election_ms}`; the default is 10000."

@@ -4,7 +4,7 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.address import check_parameters, scheme_of
+from orchestration.engines.address import check_parameters, join_host, scheme_of
 from orchestration.engines.engine import Engine, Manual, Program
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.valkey.address import (
@@ -59,6 +59,16 @@ class ValkeyEngine(Engine):
                 f"{self.name} with {self.name}s in the scheme, or remove the parameters."
             )
         return address
+
+    def cluster_address(self, url: str) -> str:
+        address = Address.parse(url)
+        servers = ",".join(sorted({join_host(*server) for server in address.servers}))
+        return f"{servers}/{address.sentinels.service}" if address.sentinels else servers
+
+    def client_setting(self, k: int, ack: str) -> str:
+        if ack == "waitaof":
+            return f"WAITAOF 1 {k}"
+        return f"WAIT {k}" if k else "no WAIT"
 
     def check(self, spec: ClusterSpec) -> None:
         super().check(spec)

@@ -35,9 +35,10 @@ from orchestration.engines.valkey.address import (
     tls_of,
 )
 from orchestration.engines.valkey.client import ask, parse_info
+from orchestration.engines.valkey.revealed import reveal
 from orchestration.engines.valkey.safety import why_unsafe
 from orchestration.engines.valkey.sentinel import find_primary
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
 
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
 
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
+    from orchestration.engines.revealed import Revealed
     from orchestration.engines.spec import ClusterSpec
     from orchestration.engines.status import Promotion
 
@@ -312,6 +314,23 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
                 f"{self.leader_url} is a replica. Use the URL of its primary, {where}."
             )
         return Quorum(0, len(self.positions().followers))
+
+    def revealed(self) -> Revealed:
+        info, address = self._info(self.leader_url), Address.parse(self.location.url)
+        return reveal(info, address, quorum=None, followers=self.quorum().followers)
+
+    def declared_quorum(self) -> int:
+        address = Address.parse(self.location.url)
+        if "replicas" not in address.parameters:
+            raise UsageError(
+                "--set-quorum must restore your application's k, which Quorumeter cannot see. "
+                "State it in the URL of --attach, such as replicas=0 if it sends no WAIT."
+            )
+        return address.replicas
+
+    def client_waits(self) -> int:
+        info = self._info(self.leader_url)
+        return _succeeded(info, "wait") + _succeeded(info, "waitaof")
 
     def replicas(self) -> list[Replica]:
         """Only a replica knows its priority, so only those in ``follower_urls`` are checked."""

@@ -20,7 +20,6 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
-from orchestration.engines.revealed import Revealed
 from orchestration.engines.valkey import REDIS, VALKEY, safety
 from orchestration.engines.valkey.address import Address, SentinelAddress, check_login, tls_of
 from orchestration.engines.valkey.client import (
@@ -31,6 +30,7 @@ from orchestration.engines.valkey.client import (
     parse_info,
     symptom_of,
 )
+from orchestration.engines.valkey.revealed import reveal
 from orchestration.engines.valkey.sentinel import ask_sentinel
 from orchestration.errors import ClusterError
 from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
@@ -98,8 +98,9 @@ class ValkeySession:
             version,
             "; ".join(facts),
             replication="synchronous" if self._address.replicas else "asynchronous",
-            # The replication ID changes in a failover, so it does not identify the cluster.
-            revealed=Revealed(quorum=self._address.replicas, followers=followers),
+            revealed=reveal(
+                info, self._address, quorum=self._address.replicas, followers=followers
+            ),
             client_setting=wait or "no WAIT",
         )
 

@@ -1,7 +1,9 @@
 """Valkey and Redis: clients wait for replicas with WAIT or WAITAOF."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 
+from orchestration.engines.address import with_parameters
 from orchestration.engines.runbook import (
     Policy,
     Runbook,
@@ -11,6 +13,8 @@ from orchestration.engines.runbook import (
     left_out_clause,
     reach_followers,
 )
+from orchestration.engines.valkey.address import Address, is_sentinel_address
+from orchestration.engines.valkey.revealed import SERVICE, WAIT
 from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
 
 RECEIVED = "slave_read_repl_offset"
@@ -22,73 +26,181 @@ def parameters(policy: Policy) -> dict[str, str]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    directives = parameters(policy)
-    command, number = (
-        ("WAITAOF 1", "second number") if policy.ack == "waitaof" else ("WAIT", "reply")
+    """Only the runs' addresses are known, so the change is never taken to be in force."""
+    name = _wait_name(policy)
+    unblock = Step(
+        "Until the replicas are back, have the application send this instead, and accept any "
+        "reply. A failover can then lose writes.",
+        f"{_wait(policy, 0)} {WAIT_TIMEOUT_MS}",
     )
-    # Adding appendonly to the file and restarting would start the server without its data.
-    commands = [f"CONFIG SET {name} {value}" for name, value in directives.items()]
-    configure = Step(
-        "Run this on every server. No restart is needed.", "\n".join([*commands, "CONFIG REWRITE"])
-    )
-    wait = Step(
-        "Have each client send this after a write, on the same connection and outside `MULTI`. The "
-        f"write counts as acknowledged only if the {number} is at least {policy.k}.",
-        f"{command} {policy.k} {WAIT_TIMEOUT_MS}",
-    )
-    no_wait = Step("Clients need no `WAIT`; replication is asynchronous by default.")
-    undo = Step(
-        "On every server, restore the defaults. If you had other values before, set those instead.",
-        "CONFIG SET appendonly no\nCONFIG SET appendfsync everysec\nCONFIG REWRITE",
-    )
-    restart = (
-        "The primary must not restart automatically after a crash. Without an append-only "
-        "file, it comes back empty or with an old snapshot, and the replicas copy that state."
-    )
-    sentinel = (
-        "The failover must follow the steps below. Sentinel does not guarantee that: it prefers a "
-        "lower `replica-priority`, and promotes a replica even if it cannot reach the others."
-    )
-    left_out = (
-        f"{left_out_clause(policy)}, but any replica can acknowledge a write. The failover "
-        "steps must therefore include every replica, and you may have to promote an excluded "
-        "one."
-    )
-    with_all_replicas = replace(policy, followers=policy.followers + len(policy.left_out))
     return Runbook(
-        configuration=(*[configure] * bool(directives), wait if policy.k else no_wait),
-        verification=(
-            Step(
-                f"On the primary, check that at least {policy.k} of the replicas have "
-                "`state=online`.",
-                "INFO replication",
-            ),
-        ),
-        conditions=(*[restart] * (not directives), sentinel, *[left_out] * bool(policy.left_out)),
+        title=f"Send `{_wait(policy, policy.k)}`" if policy.k else "Use asynchronous replication",
+        now=_now(policy),
+        configuration=tuple(_change(policy)),
+        verification=tuple(_verification(policy)),
+        rollback=tuple(_undo(policy)),
+        emergency=(unblock,) if policy.k else (),
+        after_failover=_after_failover(policy),
+        loss_causes=" ".join([*_switchover_risk(policy), *_crash_risks(policy)]),
+        cautions=tuple(_switchover_risk(policy)),
+        drill_url=with_parameters(policy.url, {"replicas": policy.k}) if policy.url else "",
+        conditions=tuple(_conditions(policy)),
         too_few=(
-            f"{if_too_few(policy)}, `{command.split()[0]}` times out after "
-            f"{WAIT_TIMEOUT_MS // 1_000} s and reports too few acknowledgments. The write remains "
-            "on the primary."
+            f"{if_too_few(policy)}, `{name}` times out after {WAIT_TIMEOUT_MS // 1_000} s and "
+            "reports too few acknowledgments. The write remains on the primary. Waiting writes "
+            "can fill the application's pool and stop its reads too."
         ),
-        failover=(
-            fence_old_leader(policy),
-            Step(
-                f"{reach_followers(with_all_replicas)} On each reachable replica, read "
-                f"`{RECEIVED}`.",
-                "INFO replication",
-            ),
-            Step("Promote the replica with the highest offset.", "REPLICAOF NO ONE"),
-            Step(
-                (
-                    "Point each remaining replica at the new primary. Replace NEW_HOST and "
-                    "NEW_PORT with its address. If fewer than k replicas are left, clients must "
-                    "use a smaller k until you add a replica."
-                ),
-                "REPLICAOF NEW_HOST NEW_PORT",
-            ),
-        ),
-        rollback=(
-            Step(f"Have clients stop sending `{command.split()[0]}` after writes."),
-            *[undo] * bool(directives),
+        failover=_failover(policy),
+    )
+
+
+def _uses_waitaof(policy: Policy) -> bool:
+    return policy.ack == "waitaof" or "wait" in Address.parse(policy.url).parameters
+
+
+def _wait_name(policy: Policy) -> str:
+    return "WAITAOF" if _uses_waitaof(policy) else "WAIT"
+
+
+def _wait(policy: Policy, k: int) -> str:
+    return f"WAITAOF 1 {k}" if _uses_waitaof(policy) else f"WAIT {k}"
+
+
+def _result_noun(policy: Policy) -> str:
+    return "reply's second number" if _uses_waitaof(policy) else "reply"
+
+
+def _all_replicas(policy: Policy) -> int:
+    """Even one that the sweep excluded can acknowledge a write."""
+    return policy.followers + len(policy.left_out)
+
+
+def _has_sentinel(policy: Policy) -> bool:
+    was_named = any(SERVICE in reading.settings for reading in policy.readings)
+    return was_named or is_sentinel_address(policy.url)
+
+
+def _changed_directives(policy: Policy) -> dict[str, str]:
+    """An existing cluster was measured with the persistence that it has."""
+    return {} if policy.is_existing else parameters(policy)
+
+
+def _now(policy: Policy) -> str:
+    waits = [reading.settings[WAIT] for reading in policy.readings if WAIT in reading.settings]
+    if not waits:
+        return ""
+    command = f"`{waits[-1]}`" if waits[-1] else "no `WAIT`"
+    return (
+        f"The address that you last tested asks for {command}. Quorumeter cannot see what the "
+        "application sends."
+    )
+
+
+def _change(policy: Policy) -> Iterator[Step]:
+    if directives := _changed_directives(policy):
+        # Adding appendonly to the file and restarting would start the server without its data.
+        commands = [f"CONFIG SET {name} {value}" for name, value in directives.items()]
+        yield Step(
+            "Run this on every server, and save the first reply. No restart is needed.",
+            "\n".join([f"CONFIG GET {' '.join(directives)}", *commands, "CONFIG REWRITE"]),
+        )
+    if not policy.k:
+        yield Step("Clients need no `WAIT`; replication is asynchronous by default.")
+        return
+    yield Step(
+        "Have the application send this after each write, unless it does already, on the same "
+        "connection and outside `MULTI`. The write counts as acknowledged only if the "
+        f"{_result_noun(policy)} is at least {policy.k}.",
+        f"{_wait(policy, policy.k)} {WAIT_TIMEOUT_MS}",
+    )
+
+
+def _verification(policy: Policy) -> Iterator[Step]:
+    if not policy.k:
+        return
+    replicas = _all_replicas(policy)
+    yield Step(
+        "On the primary, watch a few of the application's writes, and then press Ctrl+C, because "
+        "this prints every command. Each write or `EXEC` must be followed by "
+        f"`{_wait(policy, policy.k)}` from the same client address. The server cannot show whether "
+        "the application checks the reply.",
+        "MONITOR",
+    )
+    yield Step(
+        "Then send these on one connection. The key expires after a second. The last "
+        f"{_result_noun(policy)} must be {replicas}, or else a replica does not acknowledge "
+        "writes.",
+        f"SET quorumeter_verify 1 EX 1\n{_wait(policy, replicas)} {WAIT_TIMEOUT_MS}",
+    )
+
+
+def _undo(policy: Policy) -> Iterator[Step]:
+    recommended = _wait(policy, policy.k) if policy.k else ""
+    waits = (reading.settings.get(WAIT) for reading in policy.readings)
+    earlier = [wait for wait in waits if wait not in {None, recommended}]
+    # Later readings can be experiments with other values.
+    if earlier and earlier[0]:
+        yield Step(
+            "Revert the change to the application. An earlier run's address asked for this.",
+            f"{earlier[0]} {WAIT_TIMEOUT_MS}",
+        )
+    elif policy.k:
+        yield Step(f"Remove the `{_wait_name(policy)}` that you added to the application.")
+    if _changed_directives(policy):
+        yield Step(
+            "On every server, restore the values that you saved. These are the defaults.",
+            "CONFIG SET appendonly no\nCONFIG SET appendfsync everysec\nCONFIG REWRITE",
+        )
+
+
+def _after_failover(policy: Policy) -> str:
+    if not policy.k or _all_replicas(policy) > policy.k:
+        return ""
+    lower = "wait for fewer" if policy.k > 1 else "continue unprotected"
+    return (
+        f"Too few replicas remain, so every `{_wait(policy, policy.k)}` times out until the failed "
+        f"server returns. Accept that, {lower}, or add a replica."
+    )
+
+
+def _switchover_risk(policy: Policy) -> Iterator[str]:
+    if _has_sentinel(policy) and 0 < policy.k < _all_replicas(policy):
+        yield (
+            f"`SENTINEL FAILOVER` can lose writes despite `{_wait(policy, policy.k)}`, because the "
+            "old primary and its remaining replicas keep acknowledging them after the promotion."
+        )
+
+
+def _crash_risks(policy: Policy) -> Iterator[str]:
+    if policy.k < _all_replicas(policy):
+        yield "Writes are lost if the promoted replica is not the most up-to-date one."
+        if _has_sentinel(policy) or not policy.is_existing:
+            yield "Sentinel prefers a lower `replica-priority` even if that replica lags."
+    if not parameters(policy):
+        yield (
+            "A primary without an append-only file must not restart automatically, because the "
+            "replicas then copy its outdated data."
+        )
+
+
+def _conditions(policy: Policy) -> Iterator[str]:
+    yield from _switchover_risk(policy)
+    yield from _crash_risks(policy)
+    if policy.left_out:
+        yield f"{left_out_clause(policy)}, but any replica can acknowledge a write."
+
+
+def _failover(policy: Policy) -> tuple[Step, ...]:
+    reachable = reach_followers(replace(policy, followers=_all_replicas(policy)))
+    if _has_sentinel(policy):
+        return (Step(f"Sentinel promotes a replica, and points the others at it. {reachable}"),)
+    return (
+        fence_old_leader(policy),
+        Step(f"{reachable} On each reachable replica, read `{RECEIVED}`.", "INFO replication"),
+        Step("Promote the replica with the highest offset.", "REPLICAOF NO ONE"),
+        Step(
+            "Point each remaining replica at the new primary. Replace NEW_HOST and NEW_PORT with "
+            "its address.",
+            "REPLICAOF NEW_HOST NEW_PORT",
         ),
     )

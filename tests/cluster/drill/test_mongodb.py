@@ -18,6 +18,7 @@ import pytest
 from orchestration.commands.drill.command import new_table_name
 from orchestration.config.target import parse_probe_address
 from orchestration.engines import faults
+from orchestration.engines.identity import Relation, identify
 from orchestration.engines.probe import CONNECT_TIMEOUT_S, ProbeError, Symptom, probe_class
 from orchestration.engines.registry import find
 from orchestration.system.network import HOST, free_ports
@@ -187,6 +188,7 @@ def test_privileges_on_the_collection_alone_are_enough(members):
             "w=2, journal=true, wtimeoutMS=900",
             "synchronous",
         ),
+        ("app", "w=majority", "w=majority", "synchronous"),
         ("app", "w=0", "w=1 in place of w=0, which acknowledges nothing", "asynchronous"),
         ("app", "appName=a", "with the server's default w, which this user cannot read", None),
         ("quorumeter", "authSource=admin", "w=majority by the server's default", "synchronous"),
@@ -198,7 +200,21 @@ def test_description_has_the_write_concern_in_force(members, user, options, dura
         assert session.describe().replication == mode
         revealed = session.describe().revealed
         assert revealed.quorum == {"synchronous": 1, "asynchronous": 0, None: None}[mode]
-        assert bool(revealed.cluster_id) == bool(revealed.followers) == (user != "app")
+        assert bool(revealed.cluster_id) == (user != "app")
+        assert ("clusterMonitor" in session.describe().caveat) == (mode is None)
+        wait_for(lambda: session.describe().revealed.followers == 2, "both secondaries")
+
+
+def test_any_user_recognizes_the_replica_set_on_any_member(members):
+    def identity(host):
+        address = members.address(hosts=host)
+        with session_at(address, for_writes=False) as session:
+            return identify(find("mongodb"), address, session.describe().revealed)
+
+    wait_for(
+        lambda: identity(members.primary).relation_to(identity(members.secondary)) is Relation.SAME,
+        "the secondary to have the signing key",
+    )
 
 
 @pytest.mark.parametrize(

@@ -4,15 +4,14 @@ import shlex
 import signal
 import socket
 import ssl
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 
 import pytest
 
 from orchestration.engines.probe import ProbeError, Symptom
 from orchestration.engines.valkey import probe as valkey_probe
-from orchestration.engines.valkey.client import ask, parse_info
+from orchestration.engines.valkey.client import ask
 from orchestration.engines.valkey.probe import ValkeyProbe
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST, free_ports
@@ -20,80 +19,12 @@ from tests.certificates import temporary_certificates
 from tests.cluster.drill import advice
 from tests.cluster.drill.drills import running_drill, wait_for
 from tests.cluster.drill.stock_postgres import Forwarder
+from tests.cluster.drill.stock_valkey import TABLE, Servers
 from tests.orchestration.clusters import cluster_of
 
-TABLE = "quorumeter_drill_0123abcd"
 SECRET = "secret-of-the-app"
 # In the configuration file, because a restart would undo ACL SETUSER.
 APP = advice.VALKEY_PRIVILEGES.replace("ACL SETUSER app", f"user app on >{SECRET}")
-
-
-class Server:
-    """A server or a Sentinel. Its default user has no password, and is that of the tests."""
-
-    def __init__(self, command, folder, port):
-        self._command, self.folder, self.port = command, folder, port
-        self.address, self.url = f"{HOST}:{port}", f"redis://{HOST}:{port}"
-
-    def boot(self, *options):
-        with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen([*self._command, *options], stdout=log, stderr=log)
-        wait_for(self.info, f"the server in {self.folder}")
-
-    def crash(self):
-        self.process.kill()
-        self.process.wait()
-
-    def ask(self, command):
-        return ask(self.url, *command.split())
-
-    def info(self):
-        with suppress(ClusterError):
-            return parse_info(self.ask("INFO"))
-        return {}
-
-    def numbers(self, table):
-        """Reads the bitmap in another way than the probe does."""
-        bitmap = self.ask(f"GET {table}") or b""
-        return {n for n in range(8 * len(bitmap)) if bitmap[n // 8] & (0x80 >> n % 8)}
-
-
-class Servers:
-    def __init__(self, require_server, folder, stack):
-        self._require_server, self._folder, self.stack = require_server, folder, stack
-
-    def start(self, *settings, engine="valkey", is_sentinel=False):
-        (port,) = free_ports(1)
-        folder = self._folder / str(port)
-        folder.mkdir()
-        common = [f"bind {HOST}", f"port {port}", f"dir {folder}"]
-        if not is_sentinel:
-            common += ['save ""', "repl-diskless-sync-delay 0"]
-        (folder / "server.conf").write_text("\n".join([*common, *settings, ""]))
-        command = [self._require_server(engine), folder / "server.conf"]
-        server = Server(command + ["--sentinel"] * is_sentinel, folder, port)
-        self.stack.callback(server.crash)
-        server.boot()
-        return server
-
-    def pair(self, *settings):
-        primary = self.start(*settings)
-        replica = self.start(*settings, f"replicaof {HOST} {primary.port}")
-        wait_for(lambda: replica.info()["master_link_status"] == "up", "replication")
-        return primary, replica
-
-    def sentinel(self, primary, *settings, down_after_ms=3_600_000, engine="valkey"):
-        return self.start(
-            f"sentinel monitor shop {HOST} {primary.port} 1",
-            f"sentinel down-after-milliseconds shop {down_after_ms}",
-            *settings,
-            engine=engine,
-            is_sentinel=True,
-        )
-
-    def session(self, url, secret="", *, for_writes=True):
-        session = ValkeyProbe(url, secret, TABLE).connect(for_writes=for_writes)
-        return self.stack.enter_context(closing(session))
 
 
 @pytest.fixture

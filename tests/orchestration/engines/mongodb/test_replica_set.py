@@ -1,5 +1,6 @@
 """Attaching to a real replica set by each form of address, and with each TLS mode."""
 
+import json
 import socket
 from contextlib import closing, contextmanager
 from types import SimpleNamespace
@@ -15,9 +16,11 @@ from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.drivers.base import Committed, DriverError, Read, Write, client_of
 from orchestration.system.network import HOST, free_ports
 from tests.certificates import CLIENT_NAME, WRONG_NAME, temporary_certificates
+from tests.cluster.tool import Tool, run_folder
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.attaching import attach_and_be_killed, sweep
 from tests.orchestration.engines.mongodb.members import ReplicaSet
+from tests.orchestration.engines.runbooks.clients import mongosh
 
 SECRET = "secret-of-the-replica-set"
 # The target of an SRV record must be in the domain of its name. With this name, the target can be
@@ -301,3 +304,66 @@ def test_collection_of_a_killed_run_is_dropped_although_the_primary_changes(memb
         assert_load_reaches(cluster)
         members.switch_over()
     assert not members.has_collection()
+
+
+@pytest.mark.parametrize("w", ["1", "majority"])
+def test_ack_majority_compares_w_1_with_majority_whatever_the_url_has(fill, w):
+    with attached(fill("mongodb://quorumeter@{primary}/?w=") + w, ack="majority") as cluster:
+        assert (cluster.only_quorums(), cluster.info().ack) == ((0, 1), "majority")
+        for k, sent in ((1, "majority"), (0, 1)):
+            cluster.set_quorum(k)
+            with closing(client_of("mongodb")(cluster.leader_url, SECRET)) as driver:
+                driver.prepare(k)
+                assert driver._keys.write_concern.document["w"] == sent
+
+
+def test_one_statement_grants_all_missing_roles(members, fill):
+    members._ask(members.leader_url, {"createUser": "app", "pwd": SECRET, "roles": []}, "shop")
+    address = fill("mongodb://app@{primary}/shop")
+    with pytest.raises(RefusedError, match="clusterMonitor") as refusal, attached(address):
+        pass
+    with members._client(members.leader_url) as administrator:
+        mongosh(administrator, str(refusal.value).partition("mongosh: ")[2])
+    with attached(address) as cluster:
+        assert_load_reaches(cluster)
+        assert cluster.client_waits()
+
+
+LOCUSTFILE = """
+import os
+from pathlib import Path
+from locust import User, constant, task
+import pymongo
+
+class Shop(User):
+    wait_time = constant(0.05)
+
+    def on_start(self):
+        k = Path(__file__).with_name("calls").read_text().split()[-1]
+        client = pymongo.MongoClient(os.environ["SHOP_URL"], w=1 if k == "0" else "majority")
+        self.orders = client.shop.orders
+
+    @task
+    def order(self):
+        with self.environment.events.request.measure("insert", "order"):
+            self.orders.insert_one({})
+"""
+
+
+def test_sweep_reconfigures_an_application_and_restores_it(members, fill, tmp_path):
+    (tmp_path / "shop.py").write_text(LOCUSTFILE)
+    done = Tool(tmp_path).run(
+        *("sweep", "--attach", fill("mongodb://quorumeter@{primary}/?w=majority"), "--yes"),
+        *("-f", tmp_path / "shop.py", "--set-quorum", f"echo $QUORUMETER_K >> {tmp_path}/calls"),
+        *("--users", "1", "--trials", "1", "--duration", "2", "--warmup", "0"),
+        *("--out", tmp_path / "out"),
+        QUORUMETER_PASSWORD=SECRET,
+        SHOP_URL=f"mongodb://quorumeter:{SECRET}@{members.primary}/?directConnection=true",
+    )
+    assert "(k=1, w=majority)" in " ".join(done.stdout.split()), done.stderr
+    summary = json.loads((run_folder(tmp_path / "out") / "summary.json").read_text())
+    assert [(cell["k"], cell["ack"]) for cell in summary["cells"]] == [
+        (0, "majority"),
+        (1, "majority"),
+    ]
+    assert (tmp_path / "calls").read_text().split()[-2:] == ["0", "1"]

@@ -1,19 +1,33 @@
 """The memo for MongoDB, added to a client's connection string."""
 
-import json
 import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
 
 import pymongo
 import pytest
-from pymongo.errors import NotPrimaryError, WriteConcernError
+from pymongo.errors import (
+    NotPrimaryError,
+    ServerSelectionTimeoutError,
+    WaitQueueTimeoutError,
+    WriteConcernError,
+    WTimeoutError,
+)
 
-from orchestration.engines.mongodb.runbook import WAIT_TIMEOUT_MS
+from orchestration.engines.mongodb import MONGODB
+from orchestration.engines.mongodb.probe import MongoProbe
+from orchestration.engines.mongodb.revealed import DATA_VOTERS, OPTIONS, VOTERS, W
 from orchestration.engines.polling import wait_until
+from orchestration.engines.revealed import Revealed
+from orchestration.engines.runbook import Policy, runbook_of
+from tests.cluster.drill.stock_mongodb import Members
+from tests.orchestration.engines.runbooks.clients import verify_mongodb
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.engines.runbooks.stock import HOST, SECRET
 
 
-def test_memo_works_from_configuration_to_rollback(start_stock):
+def test_memo_works_from_configuration_to_failover(start_stock):
     servers = start_stock("mongodb")
     memo = memo_for("mongodb", ack="majority")
     (options,) = memo.code("Change")
@@ -30,21 +44,24 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
     first = primary()
     secondary, other_secondary = {0, 1, 2} - {first}
     with pymongo.MongoClient(f"{url}&{options}") as client:
-        ((instruction, call),) = memo.pastes("Verify")
-        status = client.admin.command(
-            json.loads(re.fullmatch(r"db\.adminCommand\((.*)\)", call)[1])
-        )
-        assert f"`writeMajorityCount` is {status['writeMajorityCount']}," in instruction
-        assert [member["stateStr"] for member in status["members"]].count("SECONDARY") == 2
-
         keys = client.shop.keys
+        unprotected = keys.with_options(write_concern=pymongo.WriteConcern(w=1))
+        verify = partial(verify_mongodb, memo.pastes("Verify"), client)
+        assert not verify(lambda: unprotected.insert_one({}))
+        wait_until(lambda: verify(lambda: keys.insert_one({})), "Verify fails")
         servers.crash(secondary)
+        assert not verify(lambda: keys.insert_one({}))
         keys.insert_one({"_id": "one down"})
-        assert f"an error after at most {WAIT_TIMEOUT_MS // 1_000} s" in memo.results["New risk"]
         servers.crash(other_secondary)
         with pytest.raises((WriteConcernError, NotPrimaryError)):
             keys.insert_one({"_id": "two down"})
         wait_until(lambda: not servers.leads(servers.url(first)), "the primary stays")
+        assert "serverSelectionTimeoutMS" in memo.results["New risk"]
+        with (
+            pymongo.MongoClient(url, w=1, serverSelectionTimeoutMS=500) as impatient,
+            pytest.raises(ServerSelectionTimeoutError),
+        ):
+            impatient.shop.keys.insert_one({})
         servers.boot(secondary)
         servers.boot(other_secondary)
         second = primary()
@@ -56,9 +73,71 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
     with pymongo.MongoClient(f"{url}&{options}") as client:
         client.shop.keys.insert_one({"_id": "later"})
         assert {key["_id"] for key in client.shop.keys.find()} >= {"one down", *range(50), "later"}
-    with pymongo.MongoClient(url) as client:
-        assert '`w: "majority"`' in memo["Undo"]
-        assert client.admin.command("getDefaultRWConcern")["defaultWriteConcern"]["w"] == "majority"
+
+
+def existing(*readings, followers=2, url=""):
+    return runbook_of(
+        Policy(
+            engine=MONGODB,
+            k=1,
+            followers=followers,
+            ack="majority",
+            is_existing=True,
+            url=url,
+            readings=readings,
+        )
+    )
+
+
+def test_majority_fails_after_a_failover_with_an_arbiter(require_server, tmp_path):
+    with closing(Members(require_server("mongodb"), tmp_path)) as members:
+        members.start(arbiters=1, electionTimeoutMillis=3_000)
+        with closing(MongoProbe(members.url, "", "unused").connect(for_writes=True)) as session:
+            runbook = existing(session.describe().revealed, followers=1, url=members.url)
+        assert "default is `w=1`" in runbook.now
+        assert "continue unprotected with `w=1`" in runbook.after_failover
+        members.crash(members.primary())
+        members.primary()
+
+        small_pool = {"maxPoolSize": 1, "waitQueueTimeoutMS": 100}
+        (emergency,) = runbook.emergency
+        with (
+            pymongo.MongoClient(runbook.drill_url, **small_pool) as protected,
+            pymongo.MongoClient(f"{members.url}&{emergency.code}") as unprotected,
+            ThreadPoolExecutor(1) as pool,
+        ):
+            write = pool.submit(protected.shop.orders.insert_one, {"_id": 1})
+            wait_until(lambda: unprotected.shop.orders.find_one(1), "the write has not begun")
+            with pytest.raises(WaitQueueTimeoutError):
+                protected.shop.orders.find_one(1)
+            assert isinstance(write.exception(), WTimeoutError)
+            unprotected.shop.orders.insert_one({"_id": 2})
+            assert unprotected.shop.orders.count_documents({}) == 2
+
+
+@pytest.mark.parametrize(
+    ("voters", "data_voters", "followers", "consequence"),
+    [
+        (3, 3, 2, "^$"),
+        (2, 2, 1, "too few to elect"),
+        (3, 3, 1, "too few to elect"),  # one is down already
+        (3, 2, 2, "Too few secondaries"),  # an arbiter, and a secondary without a vote
+    ],
+)
+def test_only_voting_members_help_after_a_failover(voters, data_voters, followers, consequence):
+    reading = Revealed(settings={VOTERS: str(voters), DATA_VOTERS: str(data_voters)})
+    assert re.search(consequence, existing(reading, followers=followers).after_failover)
+
+
+def test_drill_with_majority_says_nothing_about_the_application():
+    before = Revealed(settings={W: "1", OPTIONS: "w=1&journal=true"})
+    after = Revealed(settings={W: "majority", OPTIONS: "w=majority"})
+    runbook = existing(before, after, url="mongodb://app@a,b?W=1;appName=x")
+    assert runbook.title == "Use `w=majority`"
+    assert [step.code for step in runbook.configuration] == ["w=majority&wtimeoutMS=5000"]
+    assert [step.code for step in runbook.rollback] == ["w=1&journal=true"]
+    assert runbook.drill_url == "mongodb://app@a,b/?appName=x&w=majority&wtimeoutMS=5000"
+    assert [step.code for step in existing(after).rollback] == [""]
 
 
 def test_less_than_a_majority_is_never_recommended():

@@ -6,6 +6,7 @@ import pytest
 
 from orchestration.engines.polling import wait_until
 from orchestration.engines.valkey import client as valkey
+from tests.orchestration.engines.runbooks.clients import verify_redis
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST
 
@@ -31,7 +32,6 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
     servers = start_stock(engine)
     memo = memo_for(engine, ack=ack)
     *configuration, wait = memo.code("Change")
-    (verification,) = memo.code("Verify")
     original = send(servers, 0, "CONFIG GET append*")
 
     def write(index, key):
@@ -43,7 +43,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
         return servers._info(servers.url(index))["aof_rewrite_in_progress"] == "0"
 
     def online(index):
-        return send(servers, index, verification).count(b"state=online")
+        return send(servers, index, "INFO replication").count(b"state=online")
 
     for index in range(3):
         for script in configuration:
@@ -51,6 +51,17 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
         wait_until(partial(has_saved, index), "the append-only file is not written")
         servers.reboot(index)
     wait_until(lambda: online(0) == 2, "the replicas are not back")
+
+    def verify(script):
+        return verify_redis(
+            memo.pastes("Verify"), servers.port(0), lambda: send(servers, 0, script)
+        )
+
+    (emergency,) = memo.code("If writes block")
+    wait_until(lambda: verify(f"SET orders x\n{wait}"), "Verify fails")
+    assert not verify("SET orders x")
+    assert not verify(f"SET orders x\n{emergency}")
+    assert not verify(f"MULTI\nSET orders x\n{wait}\nEXEC")
 
     servers.crash(1)
     wait_until(lambda: write(0, "one-down") == 1, "no replica acknowledges")

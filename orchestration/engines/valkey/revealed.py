@@ -1,0 +1,33 @@
+"""What a Valkey or Redis server reveals about its cluster; pure."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from orchestration.engines.revealed import Revealed
+from orchestration.engines.valkey.address import Address
+
+# The keys of `Revealed.settings`.
+WAIT: Final = "wait"
+"""The address's command without its timeout, or ""; missing if the address does not decide it."""
+SERVICE: Final = "sentinel_service"
+
+# A promoted replica keeps the ID of its former primary's history as the second one.
+_ID_FIELDS: Final = ("run_id", "master_replid", "master_replid2")
+
+
+def reveal(
+    info: Mapping[str, str], address: Address, *, quorum: int | None, followers: int | None
+) -> Revealed:
+    """Take the fields of INFO. ``quorum`` is None if the run varies k."""
+    settings = {}
+    if quorum is not None or "replicas" in address.parameters:
+        settings[WAIT] = " ".join(address.wait_command)
+    if address.sentinels:
+        settings[SERVICE] = address.sentinels.service
+    return Revealed(
+        quorum=quorum,
+        followers=followers,
+        # An ID that is not in use consists of zeros.
+        member_ids=tuple(info[name] for name in _ID_FIELDS if info.get(name, "").strip("0")),
+        settings=settings,
+    )

@@ -1,0 +1,135 @@
+"""What the memo says about an existing Redis cluster, caused under a real Sentinel."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+import redis
+
+from orchestration.engines.identity import Relation, identify
+from orchestration.engines.revealed import Revealed
+from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.engines.valkey import REDIS
+from orchestration.engines.valkey.revealed import WAIT
+from orchestration.system.network import HOST
+from tests.cluster.drill.drills import wait_for
+from tests.cluster.drill.stock_valkey import Servers
+from tests.orchestration.clusters import cluster_of
+from tests.orchestration.engines.runbooks.clients import acknowledgments, verify_redis
+
+
+@pytest.fixture
+def servers(require_server, tmp_path):
+    with ExitStack() as stack:
+        yield Servers(require_server, tmp_path, stack)
+
+
+def existing(url, followers=2, ack="memory", readings=()):
+    return runbook_of(
+        Policy(
+            engine=REDIS,
+            k=1,
+            followers=followers,
+            ack=ack,
+            is_existing=True,
+            url=url,
+            readings=readings,
+        )
+    )
+
+
+def send(server, script):
+    with redis.Redis(HOST, server.port, socket_timeout=60) as client:
+        return acknowledgments(client, script)
+
+
+def start(servers, *priorities):
+    """Returns the Sentinel's address, the Sentinel, the primary, and a replica per priority."""
+    primary = servers.start(engine="redis")
+    follow = f"replicaof {HOST} {primary.port}"
+    replicas = [
+        servers.start(follow, f"replica-priority {at}", engine="redis") for at in priorities
+    ]
+    assert send(primary, f"SET ready x\nWAIT {len(replicas)} 50000") == len(replicas)
+    sentinel = servers.sentinel(primary, engine="redis")
+    sentinel.ask("SENTINEL DEBUG info-period 300")
+
+    def known():
+        return sum(b"ok" in fields for fields in sentinel.ask("SENTINEL REPLICAS shop"))
+
+    wait_for(lambda: known() == len(replicas), "the Sentinel to find the replicas")
+    return f"redis+sentinel://{sentinel.address}/shop", sentinel, primary, *replicas
+
+
+def wait_for_promotion(server):
+    wait_for(lambda: server.info().get("role") == "master", "the promotion")
+
+
+def test_switchover_loses_writes_despite_wait(servers):
+    url, sentinel, old, new, other = start(servers, 1, 2)
+    runbook = existing(url)
+    (caution,) = runbook.cautions
+    assert "SENTINEL FAILOVER" in caution
+    assert caution in runbook.loss_causes
+    assert not runbook.after_failover
+    assert not any(step.code for step in runbook.failover)
+    # Sentinel repoints this replica within about a second. A test may be slower than that.
+    other.ask("ACL SETUSER default -slaveof -replicaof")
+    sentinel.ask("SENTINEL FAILOVER shop")
+    wait_for_promotion(new)
+    assert send(old, f"SET orders x\n{runbook.configuration[0].code}") == 1
+    assert new.ask("GET orders") is None
+
+
+def test_lagging_replica_fails_verify_and_is_promoted_for_its_priority(servers):
+    url, sentinel, old, lagging, _ = start(servers, 1, 2)
+    runbook = existing(url)
+    assert "replica-priority" in runbook.loss_causes
+    swept = identify(REDIS, old.url, cluster_of("redis", url=old.url).revealed())
+    lagging.ask("CONFIG SET masteruser nobody masterauth wrong")
+    lagging.ask("CLIENT KILL TYPE master")
+    script = f"SET orders x\n{runbook.configuration[0].code}"
+    pastes = [(step.text, step.code) for step in runbook.verification]
+    assert not verify_redis(pastes, old.port, lambda: send(old, script))
+    assert send(old, script) == 1
+    old.crash()
+    sentinel.ask("SENTINEL SET shop down-after-milliseconds 2000")
+    wait_for_promotion(lagging)
+    assert lagging.ask("GET orders") is None
+
+    for server, relation in ((lagging, Relation.SAME), (servers.start(), Relation.UNKNOWN)):
+        drilled = identify(REDIS, server.url, servers.session(server.url).describe().revealed)
+        assert swept.relation_to(drilled) is relation
+
+
+def test_only_replica_is_missing_after_a_failover(servers):
+    url, sentinel, old, new = start(servers, 100)
+    runbook = existing(url, followers=1)
+    assert "every `WAIT 1` times out" in runbook.after_failover
+    old.crash()
+    sentinel.ask("SENTINEL FAILOVER shop")
+    wait_for_promotion(new)
+    pool = redis.BlockingConnectionPool(1, timeout=0.1, host=HOST, port=new.port, socket_timeout=60)
+    with redis.Redis.from_pool(pool) as client, ThreadPoolExecutor(1) as thread:
+        write = thread.submit(acknowledgments, client, f"SET a x\n{runbook.configuration[0].code}")
+        wait_for(lambda: new.info()["blocked_clients"] == "1", "the wait")
+        with pytest.raises(redis.ConnectionError, match="No connection available"):
+            client.get("a")
+        send(new, f"SET b x\n{runbook.emergency[0].code}")
+        assert not write.done()
+        assert write.result() == 0
+
+
+def test_undo_restores_the_first_setting_and_leaves_persistence_alone():
+    readings = tuple(Revealed(settings={WAIT: wait}) for wait in ("WAIT 2", "WAIT 1"))
+    runbook = existing("redis://db/3?Replicas=2", ack="fsync", readings=readings)
+    assert (runbook.title, runbook.drill_url) == ("Send `WAIT 1`", "redis://db/3?replicas=1")
+    assert [step.code for step in runbook.configuration] == ["WAIT 1 5000"]
+    assert [step.code for step in runbook.rollback] == ["WAIT 2 5000"]
+    assert not runbook.cautions
+
+
+def test_only_the_sentinels_and_their_service_select_the_cluster():
+    address = REDIS.cluster_address("redis+sentinel://a,b/shop")
+    assert address == REDIS.cluster_address("rediss+sentinel://app@b:26379,a/shop/3?replicas=1")
+    assert address != REDIS.cluster_address("redis+sentinel://a,b/cache")
