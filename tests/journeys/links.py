@@ -21,11 +21,15 @@ class Links:
         self._is_open = threading.Event()
         self._is_open.set()
 
-    def to(self, target_port, port=0):
-        """Returns a port that leads to `target_port`."""
+    def to(self, target_port, port=0, marker=b""):
+        """Returns a port that leads to `target_port`.
+
+        Where clients and replicas share the port, `marker` is what only a replica's first message
+        contains. Other connections are neither delayed nor cut.
+        """
         listener = socket.create_server((HOST, port))
         self._listeners.append(listener)
-        _in_background(self._accept, listener, target_port)
+        _in_background(self._accept, listener, target_port, marker)
         return listener.getsockname()[1]
 
     @contextmanager
@@ -50,13 +54,18 @@ class Links:
         for listener in self._listeners:
             listener.close()
 
-    def _accept(self, listener, target_port):
+    def _accept(self, listener, target_port, marker):
         with suppress(OSError):
             while True:
-                _in_background(self._serve, listener.accept()[0], target_port)
+                _in_background(self._serve, listener.accept()[0], target_port, marker)
 
-    def _serve(self, client, target_port):
+    def _serve(self, client, target_port, marker):
         with suppress(OSError), client, socket.create_connection((HOST, target_port)) as server:
+            if marker and marker not in client.recv(2**16, socket.MSG_PEEK):
+                replies = _in_background(_copy, server, client)
+                _copy(client, server)
+                replies.join()
+                return
             self._connections.update((client, server))
             threads = []
             for source, target in ((client, server), (server, client)):
@@ -75,6 +84,14 @@ class Links:
                 self._is_open.wait()
                 target.sendall(data)
         _shut_down(target)
+
+
+def _copy(source, target):
+    with suppress(OSError):
+        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := source.recv(2**16):
+            target.sendall(data)
+    _shut_down(target)
 
 
 def _receive(source, in_flight):
