@@ -679,9 +679,31 @@ def test_zones_that_only_chaos_names_count():
 
 def test_without_a_decision_there_is_no_setting():
     """The page names the run that is missing."""
-    advised = advice(faults=3)
+    advised = advice("loss_events/yr<0.1", faults=3)
     assert "Change" not in memo_of(advised).sections
     assert "`quorumeter chaos" in render_markdown(document(advised, ""), has_charts=False)
+
+
+def test_split_brain_is_no_short_outage():
+    rounds = [lost_leader(n, k=0, fault=fault) for n, fault in enumerate(["crash", "isolate"] * 5)]
+    assert with_rounds(rounds, 0, "outage<60s").options[0].answer == "unknown"
+
+
+def test_throughput_that_the_machine_limited_stays_a_lower_bound():
+    example = Path(__file__).parents[4] / "reports" / "example"
+    conditions = Conditions(**KNOWN | {"requirements": parse("rate>=100000/s", "--require")})
+    advised = advise([read_run(example)], [], conditions, [read_search(example / "saturate")])
+    limited = [
+        option for option in advised.options if option.sustained and option.sustained.limited_by
+    ]
+    assert {option.answer for option in limited} == {"unknown"}
+    assert all(tables(advised)[2].rows[option.k][-1].startswith("≥") for option in limited)
+
+
+def test_cost_without_a_baseline_is_unknown_and_not_zero(tmp_path):
+    advised = advise([read_run(write_run(tmp_path, sweep([1, 2])))], [], Conditions(**KNOWN))
+    assert (advised.options[0].added_ms, tables(advised)[0].rows[0][1]) == (None, ABSENT)
+    assert decide(advised).exit_code == 2
 
 
 def test_without_a_failover_test_the_guarantees_decide():

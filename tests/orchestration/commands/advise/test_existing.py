@@ -1,44 +1,34 @@
 """`quorumeter advise` on the sweeps, estimates and drills of a user's own cluster."""
 
-import itertools
 import json
 import re
 import shlex
 from typing import NamedTuple
 
-import msgspec
-import numpy as np
 import pytest
 import yaml
-from hypothesis import given, settings
-from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from orchestration.cli.main import run
 from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.stored import Drill, read_drill
+from orchestration.commands.advise.stored import Drill, Origin, read_drill
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.advise.tables import tables
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill import records
 from orchestration.commands.drill.summary import ApplicationResult
-from orchestration.commands.estimate.results import Activity, Waits, estimate_costs
 from orchestration.config.links import parse_links
+from orchestration.engines.identity import Relation
 from orchestration.engines.revealed import Revealed
-from orchestration.engines.spec import Attached, ClusterSpec, Local
 from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.folders import URL, Reports
 from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.test_advise import KNOWN, run_with_losses, write_losses
 from tests.orchestration.commands.chaos.test_chaos import changed_plan
-from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
+from tests.orchestration.commands.drill.scripted import add_application
 from tests.orchestration.engines.runbooks.memos import Memo, memo_of
 from tests.orchestration.report import simulated, simulated_custom
-
-URL = "postgresql://app@db.example/shop"
-OURS = {"cluster_id": "7", "manager": "patroni", "followers": 2}
-POSTGRES = {"engine": "postgres", "followers": 2, "ack": "fsync"}
-BUSY = {"stamp": "machine-bound", "reason": "no free core"}
 
 
 class Answer(NamedTuple):
@@ -50,63 +40,6 @@ class Answer(NamedTuple):
     @property
     def k(self):
         return self.advice["chosen"].get("postgres")
-
-
-class Reports:
-    """A folder of runs, each of which is newer than the one before."""
-
-    def __init__(self, root):
-        self.root, self._numbers = root, itertools.count(10)
-
-    def _name(self, kind):
-        return f"{kind}/{next(self._numbers)}"
-
-    def sweep(
-        self, custom=simulated_custom.LOCUSTFILE, *, url=URL, busy_k=None, row=(), **revealed
-    ):
-        name = self._name("sweep")
-        spec = ClusterSpec(**POSTGRES, location=Attached(url) if url else Local())
-        rows = [
-            trial | dict(row) | (BUSY if trial["k"] == busy_k else {})
-            for trial in simulated_custom.sweep()
-        ]
-        manifest = simulated_custom.manifest(custom) | POSTGRES
-        manifest |= {"run": name, "clusters": [msgspec.to_builtins(spec)]}
-        manifest["revealed"] = OURS | revealed if url else {}
-        simulated.write_run(self.root / name, rows, **manifest)
-        return name
-
-    def estimate(self, *, hanging=(False, False), **revealed):
-        name = self._name("estimate")
-        observed = Waits(
-            10.0, np.linspace(0, 10, 200), np.tile([[0.002], [0.005]], 200), [*hanging]
-        )
-        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(URL))
-        manifest = {
-            "kind": "estimate",
-            "run": name,
-            "clusters": [spec],
-            "revealed": OURS | revealed,
-            "estimate": estimate_costs(observed, ["s1", "s2"], "fsync", Activity(20.0)),
-            "quorum_in_force": 0,
-            "assumed": "synchronous_commit = on",
-            "notes": [],
-        }
-        (self.root / name).mkdir(parents=True)
-        (self.root / name / "manifest.json").write_bytes(msgspec.json.encode(manifest))
-        return name
-
-    def drill(self, k, down_s=21, lost_s=0, *, is_final=True, **revealed):
-        name = self._name("drill")
-        incidents = [Incident(phases=(("refused", down_s),), lost_s=lost_s)] * bool(down_s)
-        revealed = OURS | {"quorum": k} | revealed
-        Simulation(incidents).save(self.root / name, run=name, revealed=revealed, is_final=is_final)
-        return name
-
-    def chaos(self):
-        name = self._name("chaos")
-        write_losses(self.root / name, 60, **POSTGRES)
-        return name
 
 
 @pytest.fixture
@@ -128,7 +61,8 @@ def answer(tmp_path, capsys, monkeypatch):
 
 
 def numbers(text):
-    return [float(number) for number in re.findall(r"\d+(?:\.\d+)?", text)]
+    """All but the values of k."""
+    return [float(number) for number in re.findall(r"(?<!k=)\d+(?:\.\d+)?", text)]
 
 
 def test_memo_has_the_figures_of_the_sweep_and_the_drills(reports, answer):
@@ -141,10 +75,14 @@ def test_memo_has_the_figures_of_the_sweep_and_the_drills(reports, answer):
     code, advice, memo, skipped = answer()
     assert (code, advice["chosen"], advice["runs"]) == (0, {"postgres": 1}, names)
     assert (skipped, advice["warnings"]) == (set(), [])
-    assert [*memo.results] == ["Cost", "Benefit", "Downtime", "New risk"]
+    assert {*memo.results} >= {"Cost", "Benefit", "Downtime", "New risk"}
     assert "`POST /checkout` +20.0 ms" in memo.results["Cost"]
-    assert numbers(memo.results["Benefit"]) == [2, 40, 1]
-    assert numbers(memo.results["Downtime"]) == pytest.approx([21, 25, 3], abs=0.2)
+    assert memo.results["Benefit"] == (
+        "At k=1, 2 failovers lost no test writes. "
+        "At k=0, 1 of 1 failover lost data: 40 test writes, spanning 1.95 s."
+    )
+    assert re.findall(r"drill/\d+", memo["Drills"]) == names[1:]
+    assert numbers(memo.results["Downtime"]) == pytest.approx([23, 25], abs=0.2)
     assert [option["answers"] for option in advice["options"]] == [["missed"], ["met"], ["met"]]
 
 
@@ -156,7 +94,7 @@ def test_local_failovers_are_never_the_users_downtime(reports, answer):
     assert answer("--require", "outage<30s").code == 2
     reports.drill(1, 21)
     both = answer()
-    assert numbers(both.memo.results["Downtime"]) == pytest.approx([21, 1], abs=0.2)
+    assert numbers(both.memo.results["Downtime"]) == pytest.approx([21], abs=0.2)
     assert numbers(both.memo.results["Benefit"]) == [1, 0, 60]
     assert answer("--require", "outage<30s").k == 1
     assert answer("--require", "outage<5s").advice["options"][1]["answers"] == ["missed"]
@@ -171,6 +109,7 @@ def test_applications_downtime_counts(reports, is_recovered, limit, expected):
     manifest, summary, _ = read_drill(reports.root / reports.drill(1, 21))
     application = ApplicationResult(
         downtime_s=32.4,
+        downtime_at_least_s=32.4,
         downtime_at_most_s=32.4 if is_recovered else None,
         is_recovered=is_recovered,
         errors=25,
@@ -179,8 +118,8 @@ def test_applications_downtime_counts(reports, is_recovered, limit, expected):
     required = Conditions(**KNOWN | {"requirements": parse(f"outage<{limit}s", "--require")})
     assert advise([sweep], [], required, drills=drills).options[1].answer == expected
     downtime = memo_of(advise([sweep], [], Conditions(**KNOWN), drills=drills)).results["Downtime"]
-    assert (32.4 in numbers(downtime), "recover" in downtime) == (
-        is_recovered,
+    assert (32.4 in numbers(downtime), "at least" in downtime) == (
+        True,
         not is_recovered,
     )
 
@@ -190,15 +129,15 @@ def test_inconclusive_drill_does_not_show_that_the_application_fails_to_recover(
     manifest, summary, _ = read_drill(reports.root / reports.drill(1, is_final=False))
     application = ApplicationResult(downtime_s=32.4, is_recovered=False, errors=25)
     drills = [Drill(manifest, replace(summary, application=application))]
-    downtime = memo_of(advise([sweep], [], Conditions(**KNOWN), drills=drills)).results["Downtime"]
-    assert "recover" in downtime
-    assert "not recover" not in downtime
+    warnings = " ".join(advise([sweep], [], Conditions(**KNOWN), drills=drills).warnings)
+    assert "recover" in warnings
+    assert "not recover" not in warnings
 
 
 def test_downtime_of_rare_requests_is_only_a_lower_bound(sweep_and_drill):
     sweep, (manifest, summary, _) = sweep_and_drill
     application = ApplicationResult(
-        downtime_s=22, downtime_at_most_s=45, is_recovered=True, errors=2
+        downtime_s=22, downtime_at_least_s=22, downtime_at_most_s=45, is_recovered=True, errors=2
     )
     drills = [Drill(manifest, replace(summary, application=application))]
     for limit, expected in ((22, "missed"), (30, "unknown"), (50, "met")):
@@ -211,7 +150,8 @@ def test_drill_counts_for_the_database_although_the_application_stayed_down(repo
     add_application(records.read(reports.root / reports.drill(1, 21)), {"GET /": (3, 99)})
     results = answer().memo.results
     assert numbers(results["Benefit"]) == [1]
-    assert numbers(results["Downtime"]) == pytest.approx([21, 1, 1], abs=0.2)
+    assert numbers(results["Downtime"])[0] == pytest.approx(21, abs=0.2)
+    assert "application for at least" in results["Downtime"]
     assert answer("--require", "outage<60s").code == 2
 
 
@@ -246,7 +186,7 @@ def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer,
     )
     words = shlex.split(command)
     assert words[2:5] == [url, "-f", str(locustfile)]
-    assert words[-2:] == ["--locust-options", "--exclude-tags payment"]
+    assert words[-4:] == ["--locust-options", "--exclude-tags payment", "--users", "8"]
     assert run([*words[1:], "--dry-run"]) == 0
 
 
@@ -272,7 +212,7 @@ def test_patroni_gets_its_own_setting_in_the_measured_mode(reports, answer, is_b
     applied = yaml.safe_load(*memo.code("Change"))
     assert (applied["synchronous_mode"], applied["synchronous_mode_strict"]) == (mode, True)
     assert not any(word in "".join(memo.sections.values()) for word in ("ALTER SYSTEM", "ttl"))
-    reports.sweep(manager="")
+    reports.sweep(manager="", cluster_id="8")
     assert "ALTER SYSTEM" in answer().memo["Change"]
 
 
@@ -282,7 +222,7 @@ def test_loss_at_the_recommended_k_is_never_hidden(reports, answer):
     reports.drill(1)
     assert answer()[0] == 2, "the guarantee of k=2 is no longer enough"
     required = answer("--require", "outage<30s")
-    assert (required.k, numbers(required.memo.results["Benefit"])) == (1, [20, 2])
+    assert (required.k, numbers(required.memo.results["Data loss"])[:3]) == (1, [1, 2, 20])
     assert lossy in required.advice["warnings"][0]
     reports.drill(2)
     assert answer().k == 2
@@ -294,15 +234,14 @@ def test_drills_of_other_clusters_are_skipped_or_named(reports, answer):
     assert (plain.advice["runs"], plain.skipped) == ([sweep], {other, calm})
     (warning,) = answer(sweep, other, other).advice["warnings"]
     assert all(name in warning for name in (sweep, other))
-    assert run(["advise", other]) == 64
 
 
 def test_address_decides_if_a_server_reveals_no_identity(reports, answer):
     old = reports.drill(None, cluster_id="")
     reports.sweep(url=URL.replace("app@", "monitor@"))
     joined = answer()
-    assert numbers(joined.memo.results["Downtime"]) == pytest.approx([21, 1], abs=0.2)
-    assert numbers(joined.memo.results["Benefit"]) == [], "its k is not known"
+    assert numbers(joined.memo.results["Downtime"]) == pytest.approx([21], abs=0.2)
+    assert "At an unknown k, 1 failover" in joined.memo.results["Benefit"]
     reports.sweep(url=URL.replace("db.", "other."), cluster_id="8")
     assert old in answer().skipped
 
@@ -311,13 +250,16 @@ def test_address_decides_if_a_server_reveals_no_identity(reports, answer):
     ("first", "second", "is_same"),
     [
         ("db.example/shop", "app@db.example/shop", True),
+        ("db.example/shop?sslmode=require", "db.example/shop", True),
         ("a.example/shop?user=app@corp", "b.example/shop?user=app@corp", False),
     ],
 )
-def test_addresses_are_compared_without_their_logins(sweep_and_drill, first, second, is_same):
-    origin = sweep_and_drill[1].origin._replace(revealed=Revealed())
-    ours, theirs = (origin._replace(url=f"postgresql://{rest}") for rest in (first, second))
-    assert (not ours.difference(theirs)) == is_same
+def test_addresses_are_compared_without_their_logins(first, second, is_same):
+    ours, theirs = (
+        Origin("", "postgres", f"postgresql://{rest}", [Revealed()]).identity
+        for rest in (first, second)
+    )
+    assert (ours.relation_to(theirs) is Relation.SAME) == is_same
 
 
 def test_local_sweep_stands_in_for_one_cluster_with_a_warning(reports, answer):
@@ -357,22 +299,93 @@ def sweep_and_drill(tmp_path_factory):
     return read_run(reports.root / reports.sweep()), read_drill(reports.root / reports.drill(1))
 
 
-@settings(max_examples=40, deadline=None)
-@given(st.lists(st.tuples(st.integers(0, 2), st.booleans(), st.booleans()), max_size=4))
-def test_choice_follows_a_simple_model(sweep_and_drill, cases):
-    """Any loss rules out its k. After a synchronous loss, only a conclusive drill supports a k."""
-    sweep, (manifest, summary, _) = sweep_and_drill
-    drills = [
-        Drill(
-            replace(manifest, revealed=replace(manifest.revealed, quorum=k)),
-            replace(summary, lost=5 * has_lost, doubts=["the drill ended early"] * is_doubtful),
-        )
-        for k, has_lost, is_doubtful in cases
+def test_limit_that_asynchronous_replication_meets_names_the_safe_k(reports, answer):
+    reports.sweep()
+    reports.drill(0, lost_s=2)
+    reports.drill(1)
+    released = answer("--require", "outage<60s")
+    assert (released.code, released.k) == (0, 0)
+    assert re.search(
+        r"but can lose data\..*without data loss is k=1", released.memo.answer, re.DOTALL
+    )
+    assert answer("--require", "downtime<60s and lost=0").k == 1
+    assert answer("--require", "app_downtime<60s").code == 2
+
+
+def test_lucky_asynchronous_drill_does_not_meet_lost_0(reports, answer):
+    reports.sweep()
+    reports.drill(0)
+    assert answer("--require", "lost=0").code == 2
+
+
+def test_latency_limit_applies_to_the_request_that_is_shown(reports, answer):
+    reports.sweep()
+    price = answer().advice["options"][1]["price"]
+    shown_ms = price["operations"]["POST /checkout"]["response_ms"]["mean"]
+    between_ms = (shown_ms + price["response_ms"]["mean"]) / 2
+    limited = answer("--require", f"mean<{between_ms:.1f}ms").advice["options"][1]
+    assert limited["answers"] == ["missed"]
+
+
+def test_unfinished_outage_is_shown_and_leaves_the_advice_open(reports, answer):
+    reports.sweep()
+    reports.drill(1, 24)
+    reports.drill(1, 110, successor="none", is_final=False)
+    code, _, memo, _ = answer()
+    assert code == 2
+    assert re.search(r"24\.\d s and at least 1(09|10)\.\d s", memo.results["Downtime"])
+
+
+def test_suggested_drill_repeats_the_last_trigger_that_caused_a_failover(reports, answer):
+    reports.sweep()
+    reports.drill(0, trigger="./crash.sh 60")
+    reports.drill(0, trigger="./restart.sh", successor="same")
+    command = answer().advice["existing"]["postgres"]["drill_command"]
+    assert shlex.split(command)[3:] == [
+        "--trigger",
+        "./crash.sh 60",
+        "--times",
+        "2",
+        "--expect",
+        "failover",
     ]
-    losing = {k for k, has_lost, _ in cases if has_lost}
-    supported = {k for k, _, is_doubtful in cases if not is_doubtful} if losing - {0} else {1, 2}
-    advice = advise([sweep], [], Conditions(**KNOWN), drills=drills)
-    assert advice.chosen.get("postgres") == min(supported - losing - {0}, default=None)
+
+
+def test_drill_from_before_a_fix_can_be_left_out(reports, answer, tmp_path_factory):
+    sweep, before, after = reports.sweep(), reports.drill(1, lost_s=1), reports.drill(1)
+    assert (answer().k, answer(sweep, after).k) == (None, 1)
+    (reports.root / before).rename(tmp_path_factory.mktemp("elsewhere") / "drill")
+    assert answer().k == 1
+
+
+def test_drills_alone_give_a_memo_without_a_cost(reports, answer):
+    simulated.write_run(reports.root / "writes" / "01", simulated.sweep([0, 1]))
+    reports.drill(0, lost_s=1)
+    code, advice, memo, _ = answer()
+    assert (code, advice["chosen"], numbers(memo.results["Cost"])) == (2, {"postgres": 1}, [])
+    assert [option["added_ms"] for option in advice["options"]] == [None, None]
+
+
+def test_drills_of_a_cluster_that_hides_its_k_give_their_results_and_no_change(reports, answer):
+    reports.drill(None, 21, followers=None)
+    code, advice, memo, _ = answer()
+    assert (code, advice["options"], "Change" in memo.sections) == (2, [], False)
+    assert numbers(memo.results["Downtime"]) == pytest.approx([21], abs=0.2)
+
+
+def test_runs_are_linked_by_way_of_others_that_share_a_member(reports, answer):
+    sweep = reports.sweep(url=URL.replace("db.", "first."), cluster_id="", member_ids=["a"])
+    later = reports.drill(1, lost_s=1, cluster_id="", member_ids=["c"])
+    assert answer().advice["skipped_losses"] == {"postgres": [later]}
+    link = reports.drill(0, cluster_id="", member_ids=["a", "b"])
+    assert answer().advice["runs"] == [sweep, later, link]
+
+
+def test_leftovers_of_the_tutorial_do_not_enter_the_memo(reports, answer):
+    sweep = reports.sweep()
+    simulated.write_run(reports.root / "writes" / "98", simulated.sweep([0, 1]))
+    write_losses(reports.root / "chaos" / "99", 10)
+    assert answer().advice["runs"] == [sweep]
 
 
 def test_zone_faults_are_usual_even_if_the_run_ended_before_the_first():

@@ -31,6 +31,7 @@ class Paste(NamedTuple):
 class Memo:
     def __init__(self, markdown):
         answer, *parts = re.split(r"^## (.+)\n", markdown, flags=re.MULTILINE)
+        self.answer = answer
         self.sections = dict(zip(parts[::2], parts[1::2], strict=True))
         self.results = dict(re.findall(r"^- \*\*(.+?):\*\* (.*)", answer, flags=re.MULTILINE))
 

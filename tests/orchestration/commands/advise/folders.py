@@ -1,0 +1,81 @@
+"""Folders of simulated runs on a user's cluster."""
+
+import itertools
+
+import msgspec
+import numpy as np
+
+from orchestration.commands.estimate.results import Activity, Waits, estimate_costs
+from orchestration.engines.spec import Attached, ClusterSpec, Local
+from tests.orchestration.commands.advise.test_advise import write_losses
+from tests.orchestration.commands.drill.scripted import Incident, Simulation
+from tests.orchestration.report import simulated, simulated_custom
+
+URL = "postgresql://app@db.example/shop"
+OURS = {"cluster_id": "7", "manager": "patroni", "followers": 2}
+POSTGRES = {"engine": "postgres", "followers": 2, "ack": "fsync"}
+BUSY = {"stamp": "machine-bound", "reason": "no free core"}
+
+
+class Reports:
+    """A folder of runs, each of which is newer than the one before."""
+
+    def __init__(self, root):
+        self.root, self._numbers = root, itertools.count(10)
+
+    def _name(self, kind):
+        return f"{kind}/{next(self._numbers)}"
+
+    def sweep(
+        self, custom=simulated_custom.LOCUSTFILE, *, url=URL, busy_k=None, row=(), **revealed
+    ):
+        name = self._name("sweep")
+        spec = ClusterSpec(**POSTGRES, location=Attached(url) if url else Local())
+        rows = [
+            trial | dict(row) | (BUSY if trial["k"] == busy_k else {})
+            for trial in simulated_custom.sweep()
+        ]
+        manifest = simulated_custom.manifest(custom) | POSTGRES
+        manifest |= {"run": name, "clusters": [msgspec.to_builtins(spec)]}
+        manifest["revealed"] = OURS | revealed if url else {}
+        simulated.write_run(self.root / name, rows, **manifest)
+        return name
+
+    def estimate(self, *, hanging=(False, False), **revealed):
+        name = self._name("estimate")
+        observed = Waits(
+            10.0, np.linspace(0, 10, 200), np.tile([[0.002], [0.005]], 200), [*hanging]
+        )
+        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(URL))
+        manifest = {
+            "kind": "estimate",
+            "run": name,
+            "clusters": [spec],
+            "revealed": OURS | revealed,
+            "estimate": estimate_costs(observed, ["s1", "s2"], "fsync", Activity(20.0)),
+            "quorum_in_force": 0,
+            "assumed": "synchronous_commit = on",
+            "notes": [],
+        }
+        (self.root / name).mkdir(parents=True)
+        (self.root / name / "manifest.json").write_bytes(msgspec.json.encode(manifest))
+        return name
+
+    def drill(
+        self, k, down_s=21, lost_s=0, *, is_final=True, trigger="", successor="new", **revealed
+    ):
+        name = self._name("drill")
+        incident = Incident(phases=(("refused", down_s),), lost_s=lost_s, successor=successor)
+        Simulation([incident] if down_s else []).save(
+            self.root / name,
+            run=name,
+            revealed=OURS | {"quorum": k} | revealed,
+            is_final=is_final,
+            trigger=trigger,
+        )
+        return name
+
+    def chaos(self):
+        name = self._name("chaos")
+        write_losses(self.root / name, 60, **POSTGRES)
+        return name

@@ -1,0 +1,254 @@
+"""What must hold for the advice on any collection of runs."""
+
+import math
+import re
+import tempfile
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from orchestration.commands.advise.decision import decide
+from orchestration.commands.advise.report import document
+from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.results import advise
+from orchestration.commands.advise.selection import select
+from orchestration.commands.advise.stored import Drill, read_drill
+from orchestration.commands.advise.summary import Conditions
+from orchestration.commands.chaos.results import summarise
+from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.drill.verdict import judge
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
+from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
+
+quick = settings(max_examples=60, deadline=None)
+
+
+class Outage(NamedTuple):
+    k: int | None
+    down_s: int
+    lost: int = 0
+    ending: str = "failover"
+
+
+class Story(NamedTuple):
+    """The truth about one drill. An empty ``cluster_id`` comes with another address."""
+
+    outages: list[Outage]
+    is_finished: bool = True
+    is_recovered: bool = True
+    cluster_id: str = "7"
+
+
+class Chaos(NamedTuple):
+    k: int
+    failovers: int
+    has_lost: bool = False
+    engine: str = "postgres"
+    followers: int = 2
+
+
+quorums = st.integers(0, 2)
+mostly = st.sampled_from([True, True, True, False])
+outages = st.builds(
+    Outage,
+    st.sampled_from([0, 1, 1, 2, None]),
+    st.integers(11, 59),
+    st.sampled_from([0, 0, 0, 103]),
+    st.sampled_from(["failover", "failover", "failover", "restart", "split"]),
+)
+
+
+def drills_on(*cluster_ids):
+    events = st.lists(outages, min_size=1, max_size=2)
+    return st.builds(Story, events, mostly, mostly, st.sampled_from(cluster_ids))
+
+
+own_drills = st.lists(drills_on("7"), max_size=3)
+chaos_runs = st.builds(
+    Chaos,
+    quorums,
+    st.sampled_from([1, 8, 9]),
+    mostly.map(lambda is_clean: not is_clean),
+    st.just("postgres"),
+    st.just(2),
+)
+own_runs = st.lists(drills_on("7") | chaos_runs, max_size=3)
+limits = st.sampled_from(["", "outage<60s", "lost=0", "mean<1s"])
+
+
+@cache
+def templates():
+    with tempfile.TemporaryDirectory() as folder:
+        reports = Reports(Path(folder))
+        return read_run(reports.root / reports.sweep()), read_drill(reports.root / reports.drill(1))
+
+
+def drill_of(story, name):
+    manifest, summary, _ = templates()[1]
+    results = [
+        replace(
+            summary.outages[0],
+            k=outage.k,
+            downtime_s=outage.down_s,
+            lost=outage.lost,
+            new_server="" if outage.ending == "restart" else "other",
+            split_brain_s=1.0 if outage.ending == "split" else 0.0,
+        )
+        for outage in story.outages
+    ]
+    if not story.is_finished:
+        results[-1] = replace(results[-1], is_over=False, new_server="")
+    stuck = ApplicationResult(downtime_s=0, is_recovered=False, errors=9)
+    summary = replace(
+        summary,
+        run=name,
+        outages=results,
+        lost=sum(outage.lost for outage in results),
+        failovers=sum(bool(outage.new_server) for outage in results),
+        application=None if story.is_recovered else stuck,
+    )
+    plan = replace(
+        manifest.plan, url=URL if story.cluster_id else "postgresql://proxy.example/shop"
+    )
+    judge(summary, plan)
+    revealed = replace(manifest.revealed, quorum=results[0].k, cluster_id=story.cluster_id)
+    return Drill(replace(manifest, run=name, revealed=revealed, plan=plan), summary)
+
+
+def chaos_of(story, name):
+    lost = ["once-a-1"] if story.has_lost else []
+    rounds = [lost_leader(number, k=story.k, lost=lost) for number in range(story.failovers)]
+    run = run_of(rounds, cluster(k=story.k))
+    spec = POSTGRES | {"engine": story.engine, "followers": story.followers}
+    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(story.k,), **spec)
+    return replace(summarise(run), run=name)
+
+
+def name_of(index):
+    return f"run/{20 + index}"
+
+
+def advice_on(stories, require=""):
+    runs = {Path("sweep"): templates()[0]}
+    for index, story in enumerate(stories):
+        build = drill_of if isinstance(story, Story) else chaos_of
+        runs[Path(name_of(index))] = build(story, name_of(index))
+    requirements = parse(require, "--require") if require else ()
+    conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=requirements)
+    return advise(select(dict(reversed(runs.items())), is_named=False).subjects, conditions)
+
+
+def lines_of(advice):
+    return {result.name: result.value for result in document(advice, "").results}
+
+
+@quick
+@given(st.lists(drills_on("7", "7", ""), max_size=3), limits)
+def test_bad_news_is_on_the_first_screen(stories, require):
+    page = document(advice_on(stories, require), "")
+    lines = " ".join(result.value for result in page.results)
+    for index, story in enumerate(stories):
+        warnings = " ".join(text for text in map(str, page.warnings) if name_of(index) in text)
+        for outage in story.outages:
+            if outage.lost and outage.k == 0 and story.cluster_id:
+                assert re.search(r"At k=0, [^.]*(lost data|data was lost)", lines)
+            elif outage.lost:
+                assert re.search(r"lost \d+ acknowledged writes", warnings)
+        if story.cluster_id and not story.is_finished:
+            assert f"not resumed after {story.outages[-1].down_s}.0 s" in warnings
+        elif story.cluster_id and not story.is_recovered:
+            assert "recover" in warnings
+
+
+@quick
+@given(own_runs, limits)
+def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
+    losing = {0} | {story.k for story in stories if isinstance(story, Chaos) and story.has_lost}
+    drills = [story for story in stories if isinstance(story, Story)]
+    losing |= {outage.k for story in drills for outage in story.outages if outage.lost}
+    advice = advice_on(stories, require)
+    if any(option.k in losing for option in advice.recommended_options):
+        decision = decide(advice)
+        assert require not in {"", "lost=0"}
+        assert decision.status.tone == "bad"
+        assert "can lose data" in decision.headline
+
+
+@quick
+@given(own_drills)
+def test_downtime_has_an_upper_bound_only_after_finished_failovers(stories):
+    for option in advice_on(stories).options:
+        figure = option.figure("downtime")
+        at_k = [outage for story in stories for outage in story.outages if outage.k == option.k]
+        if figure is None:
+            assert not at_k
+            continue
+        assert figure.interval.least >= max(outage.down_s for outage in at_k) * 1_000
+        endings = {outage.ending for outage in at_k}
+        is_open = any(story.outages[-1].k == option.k for story in stories if not story.is_finished)
+        if is_open or "split" in endings or "failover" not in endings:
+            assert figure.interval.most == math.inf
+
+
+unrelated_runs = drills_on("8") | st.sampled_from(
+    [Chaos(1, 3, has_lost=True, engine="valkey"), Chaos(1, 3, has_lost=True, followers=3)]
+)
+
+
+@quick
+@given(own_runs, st.lists(unrelated_runs, min_size=1, max_size=2), limits)
+def test_runs_of_other_clusters_change_nothing(stories, unrelated, require):
+    alone, together = advice_on(stories, require), advice_on(stories + unrelated, require)
+    assert msgspec.to_builtins(alone) == msgspec.to_builtins(together)
+
+
+@quick
+@given(own_runs, limits, st.booleans())
+def test_clean_failover_keeps_the_recommendation(stories, require, is_drill):
+    before = advice_on(stories, require)
+    for option in before.recommended_options:
+        clean = Story([Outage(option.k, 11)]) if is_drill else Chaos(option.k, 1)
+        after = advice_on([*stories, clean], require)
+        assert after.recommended_options
+        if is_drill:  # a chaos run with fewer than nine failovers exits with 2
+            assert [other.k for other in after.recommended_options] == [option.k]
+            assert decide(after).exit_code <= decide(before).exit_code
+
+
+@quick
+@given(own_drills, st.integers(11, 60))
+def test_downtime_that_meets_a_limit_is_shown_below_it(stories, limit_s):
+    advice = advice_on(stories, f"downtime<{limit_s}s")
+    for option in advice.recommended_options:
+        lines = lines_of(advice)
+        shown = re.search(rf"At k={option.k}, (.*?)(\. |, and|$)", lines["Downtime"])[1]
+        times_s = [*map(float, re.findall(r"\d+\.\d+", shown))]
+        (tested_s,) = map(float, re.findall(r"\d+\.\d+", lines["Limits"]))
+        assert max(times_s) <= tested_s < limit_s
+        assert f"{tested_s:.1f} s" in lines["Downtime"]
+        assert "at least" not in shown
+
+
+@quick
+@given(st.lists(st.tuples(quorums, st.booleans(), mostly), max_size=4))
+def test_choice_follows_a_simple_model(cases):
+    """Any loss rules out its k. After a synchronous loss, only a finished drill supports a k."""
+    stories = [
+        Story([Outage(k, 21, 5 if has_lost else 0)], is_finished)
+        for k, has_lost, is_finished in cases
+    ]
+    losing = {k for k, has_lost, _ in cases if has_lost}
+    supported = {k for k, _, is_finished in cases if is_finished} if losing - {0} else {1, 2}
+    assert advice_on(stories).chosen.get("postgres") == min(supported - losing - {0}, default=None)
+
+
+def test_loss_counts_for_the_k_that_a_failover_left_behind():
+    advice = advice_on([Story([Outage(1, 21), Outage(0, 21, lost=50)])])
+    assert [[drill.lost for drill in option.drills] for option in advice.options] == [[50], [0], []]
+    assert advice.chosen == {"postgres": 1}
