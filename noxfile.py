@@ -376,6 +376,14 @@ def journeys(session: nox.Session) -> None:
 
 
 @nox.session
+def rehearsals(session: nox.Session) -> None:
+    """Rehearse good and bad pools through all faults on each SQL engine (about 10 minutes)."""
+    install(session, "dev")
+    install_servers(session)
+    run(session, "pytest", "--fail-on-skip", "tests/rehearsals", *session.posargs)
+
+
+@nox.session
 def compose(session: nox.Session) -> None:
     """Test the container images and the Compose file (needs Docker)."""
     install(session, "dev")

@@ -14,6 +14,8 @@ from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.drill import records as drill_records
 from orchestration.commands.drill import summary as drill_summary
 from orchestration.commands.predict import Prediction
+from orchestration.commands.rehearsal import records as rehearsal_records
+from orchestration.commands.rehearsal import summary as rehearsal_summary
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.sweep import results as sweep_results
 from orchestration.engines import cluster
@@ -29,6 +31,7 @@ COMMANDS = PAGE.with_name("commands.md")
 SWEEP, CHAOS = "summary.json of a sweep", "Files of chaos"
 TRIALS = "trials.jsonl and set_aside.jsonl"
 DRILL = "Files of a drill"
+REHEARSAL = "Files of a rehearsal"
 OTHERS = "Files of advise and compare-engines"
 
 
@@ -63,6 +66,11 @@ def names_of(structure):
         (DRILL, "plan", drill_records.DrillPlan),
         (DRILL, "check", drill_records.Check),
         (DRILL, "reads", drill_records.Reads),
+        (REHEARSAL, "summary.json", rehearsal_summary.RehearsalSummary),
+        (REHEARSAL, "faults[]", rehearsal_summary.FaultResult),
+        (REHEARSAL, "connections", rehearsal_records.Connections),
+        (REHEARSAL, "plan", rehearsal_records.RehearsalPlan),
+        (REHEARSAL, "fault.json", rehearsal_records.FaultRecord),
         (OTHERS, "advice.json", advise_summary.Advice),
         (OTHERS, "options[]", advise_summary.Option),
         (OTHERS, "engines.json", engines_results.EngineComparison),
@@ -103,7 +111,7 @@ def test_manifest_is_explained():
     """All that a report needs of it, and all that the example has."""
     manifest_keys = json.loads((example.EXAMPLE / "manifest.json").read_text("utf-8")).keys()
     wanted = manifest_keys | names_of(records.Manifest) | names_of(chaos_results.ChaosManifest)
-    wanted |= names_of(drill_records.DrillManifest)
+    wanted |= names_of(drill_records.DrillManifest) | names_of(rehearsal_records.RehearsalManifest)
     assert wanted <= set(fields_below(PAGE, "manifest.json")[""])
 
 

@@ -118,9 +118,12 @@ def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
 
 
 def _is_slower(new: FaultResult, base: FaultResult, margin: Margin) -> bool:
-    if base.app_downtime_s is None or new.app_downtime_s is None:
+    before, after = base.application, new.application
+    if before is None or after is None or before.downtime_at_most_s is None:
         return False
-    return new.app_downtime_s > margin.above(base.app_downtime_s)
+    return after.downtime_at_most_s is None or after.downtime_s > margin.above(
+        before.downtime_at_most_s
+    )
 
 
 def _result(summary: RehearsalSummary, fault: Fault) -> FaultResult:

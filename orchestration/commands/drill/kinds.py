@@ -22,6 +22,7 @@ MIN_REPETITIONS: Final = 10
 _PART: Final = re.compile(r"(?<=[/=])[^/?&=]+")
 # A number, also as in "item-3", or a word with several digits. "v2" and "step1" are not IDs.
 _ID: Final = re.compile(r"(^|[-_+])\d$|\d\D*\d")
+_READING_METHODS: Final = ("GET ", "HEAD ")
 _WRITING_METHODS: Final = ("POST ", "PUT ", "PATCH ", "DELETE ")
 
 
@@ -47,6 +48,10 @@ class Kinds:
 @lru_cache(maxsize=SAMPLE_LINES)
 def without_ids(name: str) -> str:
     return _PART.sub(lambda part: "*" if _ID.search(part[0]) else part[0], name)
+
+
+def is_read(name: str) -> bool:
+    return name.upper().startswith(_READING_METHODS)
 
 
 def is_write(name: str) -> bool:

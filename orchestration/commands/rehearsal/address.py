@@ -139,18 +139,24 @@ class StableAddress:
         silence.set_silent(self._listener, is_on=True)
         for connection in self._connections:
             connection.is_silent = True
+        self._start(self._drop_segments())
+
+    async def _drop_segments(self) -> None:
         await asyncio.sleep(DRAIN_S)
-        for connection in self._connections:
+        for connection in self._silent():
             with suppress(OSError):  # its client has just reset it
                 sock = connection.client.get_extra_info("socket")
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
                 silence.set_silent(sock, is_on=True)
-        self._start(self._reap())
+        await self._reap()
+
+    def _silent(self) -> set[_Connection]:
+        return {connection for connection in self._connections if connection.is_silent}
 
     async def _reap(self) -> None:
         """Remove silent sockets without a client, which would drop a new client of that port."""
         missed_before: set[_Connection] = set()
-        while silent := {connection for connection in self._connections if connection.is_silent}:
+        while silent := self._silent():
             clients = await asyncio.to_thread(silence.clients_of, self.port)
             missed = {connection for connection in silent if connection.client_port not in clients}
             for connection in missed & missed_before:  # one reading can skip a socket
@@ -161,7 +167,7 @@ class StableAddress:
 
     async def _open(self) -> list[_Connection]:
         clients = {}
-        if any(connection.is_silent for connection in self._connections):
+        if self._silent():
             clients = await asyncio.to_thread(silence.clients_of, self.port)
         return [
             connection

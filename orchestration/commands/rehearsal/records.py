@@ -20,6 +20,7 @@ from orchestration.runs.records import RunHeader, read_manifest
 
 FAULT_FILE: Final = "fault.json"
 APP_LOG: Final = "app.log"
+LINGER_S: Final = 8.0
 
 
 class RehearsalPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,13 +52,15 @@ class Connections(msgspec.Struct, frozen=True, kw_only=True):
         before: how many were open when the fault began.
         during: how many were open just before it ended.
         new: how many were opened after it.
-        stranded: how many still led to a read-only or dead server at the end of the drill.
+        lingering: how many still led to a read-only or dead server `LINGER_S` after it.
+        stranded: how many did so at the end of the drill.
     """
 
     before: int
     during: int
     new: int
     stranded: int
+    lingering: int = 0
 
 
 class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):

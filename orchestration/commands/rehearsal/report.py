@@ -9,6 +9,7 @@ from typing import Final
 from orchestration.commands.drill import charts
 from orchestration.commands.drill import report as drill_report
 from orchestration.commands.drill import sentences as drill_sentences
+from orchestration.commands.drill.kinds import is_read
 from orchestration.commands.drill.summary import RequirementResult
 from orchestration.commands.rehearsal import records, results, sentences
 from orchestration.commands.rehearsal.records import APP_LOG, RehearsalRun
@@ -97,6 +98,12 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
                 doubts[warning].append(fault.fault)
     for warning, names in doubts.items():
         yield warning._replace(mark=f"{', '.join(names)}:")
+    kinds = [kind for fault in summary.faults if (app := fault.application) for kind in app.kinds]
+    if kinds and all(is_read(kind.name) for kind in kinds):
+        yield Caution(
+            "The locustfile sent only GET or HEAD requests, so writes may not have been tested.",
+            "Add a task that writes.",
+        )
     if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
         yield Caution("`docs/reference/pools.md` has the settings for common pools.", mark="Fixes:")
 
@@ -131,7 +138,7 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iter
         yield Section(heading="Problems", passages=[Passage(literal(first_line), other_lines)])
     for fault in summary.faults:
         if fault.drill:
-            title = f"Writes and requests during the fault {fault.fault}"
+            title = f"During the fault {fault.fault}"
             drill_run = results.drill_of(run, fault.fault)
             yield Chart(
                 name=f"timeline-{fault.fault}",

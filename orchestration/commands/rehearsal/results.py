@@ -9,8 +9,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Result, worst
 from orchestration.commands.drill import results as drill_results
-from orchestration.commands.drill.baseline import Baseline
-from orchestration.commands.drill.kinds import without_ids
+from orchestration.commands.drill.kinds import is_read, without_ids
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, rounded_s
 from orchestration.commands.drill.series import LEAD_NS, is_hanging
 from orchestration.commands.drill.summary import DrillSummary, RequirementResult
@@ -27,7 +26,8 @@ from orchestration.commands.rehearsal.summary import (
 from orchestration.config.rehearsal import FAILOVERS, Fault
 from orchestration.load.contract.request_log import Line, Response
 
-_READING_METHODS: Final = ("GET ", "HEAD ")
+# Only this much of the baseline says how long a read takes, since the first ones are slow.
+WARM_NS: Final = 3 * NS_PER_S
 
 
 def read(folder: Path) -> RehearsalSummary:
@@ -115,21 +115,24 @@ def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Read
     They stopped if a kind of read failed or hung, and no later one worked during the outage. They
     continued only if one worked in its second half, because a pool takes time to fill.
     """
-    baselines = defaultdict[str, Baseline](Baseline)
+    usual_errors: set[tuple[str, str]] = set()
+    usual_ns = defaultdict[str, int](int)
     worked_ns: dict[str, int] = {}
     troubled: list[Response] = []
-    for line in lines:
-        if not isinstance(line, Response) or not line.name.startswith(_READING_METHODS):
-            continue
-        baseline = baselines[without_ids(line.name)]
+    reads = (line for line in lines if isinstance(line, Response) and is_read(line.name))
+    for line in reads:
+        kind, waited_ns = without_ids(line.name), min(line.end_ns, end_ns) - line.start_ns
         if line.end_ns < start_ns:
-            baseline.add(line)
-        elif line.start_ns < end_ns and line.error not in baseline.errors:
-            waited_ns = min(line.end_ns, end_ns) - line.start_ns
-            if line.error or is_hanging(waited_ns, baseline.slowest_ns):
+            if line.error:
+                usual_errors.add((kind, line.error))
+            elif line.start_ns > start_ns - WARM_NS:
+                usual_ns[kind] = max(usual_ns[kind], waited_ns)
+        elif line.start_ns < end_ns and (kind, line.error) not in usual_errors:
+            # The application may resume writing before the drill does.
+            if not line.error and line.end_ns < end_ns - LEAD_NS:
+                worked_ns[kind] = max(worked_ns.get(kind, 0), line.start_ns)
+            elif line.error or is_hanging(waited_ns, usual_ns[kind]):
                 troubled.append(line)
-            elif line.end_ns < end_ns - LEAD_NS:  # the application may resume before the drill
-                worked_ns[without_ids(line.name)] = line.start_ns
     stops_ns = [
         line.start_ns
         for line in troubled
@@ -149,4 +152,6 @@ def _diagnose(result: FaultResult, connections: Connections) -> Diagnosis | None
         return "stayed-on-dead-host" if result.fault == "dead-host" else "stayed-read-only"
     if result.has_failed:
         return "no-reconnect" if result.fault in FAILOVERS and not connections.new else "other"
+    if connections.lingering:
+        return "left-late"
     return "reads-stopped" if result.reads == "stopped" else None

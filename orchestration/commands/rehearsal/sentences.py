@@ -5,7 +5,7 @@ from typing import Final
 
 from orchestration.commands.drill import application_sentences
 from orchestration.commands.drill.summary import ApplicationResult
-from orchestration.commands.rehearsal.records import Connections
+from orchestration.commands.rehearsal.records import LINGER_S, Connections
 from orchestration.commands.rehearsal.summary import FaultResult
 from orchestration.engines.engine import Engine
 from orchestration.report.document import Caution
@@ -81,17 +81,22 @@ def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) 
     """Return what the address saw, and the likely fix. ``log`` has the application's output."""
     stranded = count(seen.stranded, "connection")
     if result.outcome == "recovered":
-        stranded = f"No request showed it, but {stranded}"
+        stranded = f"Requests succeeded again, but {stranded}"
+    old_server = "the read-only server"
+    remedy = f"Discard a connection after {engine.read_only_error}."
+    if result.fault == "dead-host":
+        old_server, remedy = "the dead host", f"Set {engine.dead_host_settings}."
     match result.diagnosis:
         case "exited":
             cause = "The application exited."
             remedy = f"Handle the errors of idle connections too. Its output is in {code(log)}."
-        case "stayed-read-only":
-            cause = f"{stranded} stayed on the read-only server."
-            remedy = f"Discard a connection after {engine.read_only_error}."
-        case "stayed-on-dead-host":
-            cause = f"{stranded} stayed on the dead host."
-            remedy = f"Set {engine.dead_host_settings}."
+        case "stayed-read-only" | "stayed-on-dead-host":
+            cause = f"{stranded} stayed on {old_server}."
+        case "left-late":
+            cause = (
+                f"{count(seen.lingering, 'connection')} stayed on {old_server} for more than "
+                f"{LINGER_S:.0f} s after the failover."
+            )
         case "no-reconnect":
             cause = f"The application opened no connection to the new {engine.leader_noun}."
             remedy = "Replace a connection after it has failed."

@@ -15,7 +15,13 @@ SCHEMA: Final = 1
 Outcome = Literal["recovered", "not-recovered", "exited", "inconclusive", "not-tested"]
 Reads = Literal["stopped", "continued", "unknown"]
 Diagnosis = Literal[
-    "exited", "stayed-read-only", "stayed-on-dead-host", "no-reconnect", "reads-stopped", "other"
+    "exited",
+    "stayed-read-only",
+    "stayed-on-dead-host",
+    "left-late",
+    "no-reconnect",
+    "reads-stopped",
+    "other",
 ]
 
 

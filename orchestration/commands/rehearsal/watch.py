@@ -1,16 +1,17 @@
 """Follows the application through one fault: its baseline, the fault, and its recovery."""
 
 import time
+from collections import Counter
 from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Final
 
 from orchestration.commands.drill.application import LONGEST_SETUP_NS, Application
-from orchestration.commands.drill.kinds import is_write
+from orchestration.commands.drill.kinds import is_write, without_ids
 from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
 from orchestration.commands.rehearsal.faults import Deployment
-from orchestration.commands.rehearsal.records import Connections, RehearsalPlan
+from orchestration.commands.rehearsal.records import LINGER_S, Connections, RehearsalPlan
 from orchestration.config.rehearsal import Fault
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.load.contract.request_log import Response
@@ -19,8 +20,8 @@ from orchestration.runner.application import ApplicationError, RunningApplicatio
 # However long a promotion takes, the application gets this long to meet the read-only server.
 MIN_EXPOSURE_S: Final = 2.5
 DATABASE_TIMEOUT_S: Final = 60.0
-# After this long, rare requests need only the shortest streak, if no connection is stranded.
-FULL_STREAK_WAIT_S: Final = 8.0
+# A write that has failed this often, and never worked, could not show a recovery.
+MAX_BASELINE_FAILURES: Final = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,15 +68,30 @@ class Watch:
             raise ApplicationError(
                 f"The application answered no request of the locustfile. {self.app.last_lines()}"
             )
+        self._check_writes_work()
+
+    def _writes(self) -> list[Response]:
+        lines = self.run.requests()
+        return [line for line in lines if isinstance(line, Response) and is_write(line.name)]
 
     def _has_written(self) -> bool:
         """A login need not use the database, so it counts only if nothing has ever connected."""
         has_connected = self.deployment.address.accepted > 0
         return any(
-            is_write(line.name) and not line.error and not (line.is_setup and has_connected)
-            for line in self.run.requests()
-            if isinstance(line, Response)
+            not write.error and not (write.is_setup and has_connected) for write in self._writes()
         )
+
+    def _check_writes_work(self) -> None:
+        outcomes = Counter(
+            (without_ids(write.name), write.error) for write in self._writes() if not write.is_setup
+        )
+        for (kind, error), times in outcomes.items():
+            if times >= MAX_BASELINE_FAILURES and not outcomes[kind, ""]:
+                raise ApplicationError(
+                    f"Every {kind} failed even before the fault ({error}). The database starts "
+                    "empty, so create its tables and users with --init or in --app. "
+                    + self.app.last_lines()
+                )
 
     def go_through(self, fault: Fault) -> Connections:
         address, monitor = self.deployment.address, self.monitor
@@ -88,15 +104,17 @@ class Watch:
         self.run.add(
             Round(number=1, start_ns=start_ns, end_ns=monitor.now_ns(), exit_code=0, output_file="")
         )
-        self._wait_for_recovery()
+        lingering = self._wait_for_recovery()
         return Connections(
             before=before,
             during=during,
             new=address.accepted - accepted,
+            lingering=lingering,
             stranded=address.stranded_connections(),
         )
 
-    def _wait_for_recovery(self) -> None:
+    def _wait_for_recovery(self) -> int:
+        """Return `Connections.lingering`."""
         monitor = self.monitor
         if not monitor.wait(monitor.has_recovered, DATABASE_TIMEOUT_S):
             raise ClusterError(
@@ -107,13 +125,15 @@ class Watch:
         def is_over() -> bool:
             return self._has_exited() or self.load.is_settled(monitor.known_until_ns)
 
-        first_wait_s = min(FULL_STREAK_WAIT_S, self.plan.timeout_s)
-        if not monitor.wait(is_over, first_wait_s):
-            is_clean = not self.deployment.address.stranded_connections()
-            monitor.wait(
-                lambda: is_over() or (is_clean and self.load.is_recovered),
-                self.plan.timeout_s - first_wait_s,
-            )
+        timeout_s = self.plan.timeout_s
+        if monitor.wait(is_over, min(LINGER_S, timeout_s)) or timeout_s < LINGER_S:
+            return 0
+        # Without a bad connection in the pool, rare requests need only the shortest streak.
+        lingering = self.deployment.address.stranded_connections()
+        monitor.wait(
+            lambda: is_over() or (not lingering and self.load.is_recovered), timeout_s - LINGER_S
+        )
+        return lingering
 
     def _has_exited(self) -> bool:
         return self.app.exit_code is not None

@@ -165,6 +165,25 @@ def test_other_conditions_are_named(compare):
     assert comparison["differences"] == ["trigger"]
 
 
+@pytest.mark.parametrize(
+    ("revealed", "warning"),
+    [
+        ({"member_ids": ["b", "c"]}, None),
+        ({"member_ids": ["c"]}, "differ in their address"),
+        ({"cluster_id": "2"}, "differ in their cluster"),
+    ],
+)
+def test_cluster_is_recognized_through_another_address(tmp_path, capsys, revealed, warning):
+    simulation, base, new = Simulation([outage(4)]), tmp_path / "base", tmp_path / "new"
+    simulation.save(base, revealed={"cluster_id": "1", "member_ids": ["a", "b"]})
+    simulation.save(new, revealed=revealed)
+    manifest = new / "manifest.json"
+    manifest.write_text(manifest.read_text().replace("db.example", "proxy.example"))
+    assert run(["compare", str(base), str(new)]) == 0
+    output = capsys.readouterr().out
+    assert warning in output if warning else "differ in their" not in output
+
+
 def test_drill_is_not_compared_with_another_kind_of_run(tmp_path, capsys):
     Simulation([outage(1)]).save(tmp_path / "drill")
     assert run(["compare", str(tmp_path / "drill"), str(tmp_path)]) == 64

@@ -1,0 +1,99 @@
+"""The stable address, with real sockets."""
+
+import errno
+import os
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from orchestration.commands.rehearsal.address import StableAddress
+from orchestration.system.network import HOST
+from tests.cluster.nodes import wait_until
+
+TIMEOUT_S = 30
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs IP_MINTTL")
+
+
+class Network:
+    def __init__(self, stack):
+        self._keep = stack.enter_context
+        self.old, self.new = (self._keep(socket.create_server((HOST, 0))) for _ in range(2))
+        self.address = self._keep(StableAddress(self.old.getsockname()[1]))
+
+    def client(self, timeout_s=TIMEOUT_S):
+        return self._keep(socket.create_connection((HOST, self.address.port), timeout_s))
+
+    def connect(self, server):
+        """Return both ends of a new connection, which must lead to this server."""
+        server.settimeout(TIMEOUT_S)
+        ends = self.client(), self._keep(server.accept()[0])
+        assert_connected(*ends)
+        return ends
+
+    def fail_over(self):
+        self.address.lead_to(self.new.getsockname()[1])
+
+
+def assert_connected(client, server):
+    client.sendall(b"?")
+    server.sendall(server.recv(1))
+    assert client.recv(1) == b"?"
+
+
+@pytest.fixture
+def network():
+    with ExitStack() as stack:
+        yield Network(stack)
+
+
+def test_open_connections_stay_on_their_server_until_the_client_leaves(network):
+    client, server = network.connect(network.old)
+    network.fail_over()
+    network.connect(network.new)
+    assert_connected(client, server)
+    assert (network.address.open_connections(), network.address.stranded_connections()) == (2, 1)
+    client.close()
+    wait_until(lambda: not network.address.stranded_connections(), "the client has left")
+
+
+def test_crash_closes_open_and_new_connections(network):
+    client, server = network.connect(network.old)
+    network.address.lead_to(None)
+    server.close()
+    assert client.recv(1) == network.client().recv(1) == b""
+
+
+@on_linux
+def test_only_tcp_timeouts_notice_a_dead_host(network):
+    (patient, first), (careful, second) = (network.connect(network.old) for _ in range(2))
+    careful.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT):
+        careful.setsockopt(socket.IPPROTO_TCP, option, 1)
+    network.address.go_silent()
+    first.sendall(b"too late")
+    first.close()
+    second.close()
+    with pytest.raises(TimeoutError):
+        network.client(timeout_s=0.3)
+    with pytest.raises(TimeoutError) as expiry:
+        careful.recv(1)
+    assert expiry.value.errno == errno.ETIMEDOUT  # from the kernel, not from Python
+    network.fail_over()
+    network.connect(network.new)
+    patient.settimeout(0)
+    with pytest.raises(BlockingIOError):
+        patient.recv(1)
+    wait_until(lambda: network.address.stranded_connections() == 1, "one client still waits")
+
+
+@on_linux
+def test_silence_needs_no_root():
+    become_nobody = "os.setuid(65534); " if os.getuid() == 0 else ""
+    program = (
+        "import os, encodings.idna; from orchestration.system import silence; "
+        f"{become_nobody}assert silence.is_supported()"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)

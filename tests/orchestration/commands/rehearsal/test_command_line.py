@@ -1,0 +1,68 @@
+"""What a rehearsal accepts and refuses before it starts a server."""
+
+import json
+import socket
+from pathlib import Path
+
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.rehearsal import MEANINGS, choose_cluster
+from orchestration.system import silence
+from orchestration.system.network import HOST, free_ports
+from tests.cluster.drill.rehearsing import LOCUSTFILE
+
+APP = ["--app", "./serve", "-f", "users.py"]
+
+
+@pytest.fixture(autouse=True)
+def in_project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
+    Path("users.py").write_text(LOCUSTFILE)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--engine=postgres"], "starts your application with --app"),
+        (["--app=./serve"], "--app requires -f"),
+        (["http://127.0.0.1:1", *APP, "--k=1"], "Omit --app and --k"),
+        ([*APP, "--trigger=true", "--duration=5s"], "Omit --trigger and --duration"),
+        ([*APP, "--engine=valkey"], "Choose postgres, "),
+        ([*APP, "--engine=patroni"], "does not support"),
+        ([*APP, "--faults=crash,flood"], "one or more of crash, read-only"),
+        ([*APP, "--k=2", "--followers=2"], "requires 3 standbys"),
+        ([*APP, "--engine=mariadb", "--k=2"], "at most 1 replica"),
+        ([*APP, "--timeout=2s"], "shorter than --settle"),
+    ],
+)
+def test_wrong_arguments_are_refused(arguments, message, capsys):
+    assert run(["drill", *arguments]) == 64
+    assert message in capsys.readouterr().err
+    assert not Path("reports").exists()
+
+
+@pytest.mark.parametrize(("k", "followers"), [(0, 2), (1, 2), (3, 4)])
+def test_default_cluster_keeps_its_quorum_after_a_promotion(k, followers):
+    spec = choose_cluster(ClusterRequest(), k, MEANINGS)
+    assert (spec.engine, spec.followers) == ("postgres", followers)
+
+
+def test_program_that_already_listens_gets_no_request(capsys):
+    with socket.create_server((HOST, 0)) as other:
+        assert run(["drill", *APP, f"--host=http://{HOST}:{other.getsockname()[1]}"]) == 2
+        with other.accept()[0] as connection:
+            assert connection.recv(1) == b""
+    assert "already answers" in capsys.readouterr().err
+
+
+def test_system_that_ignores_the_socket_option_passes_nothing(require_server, monkeypatch, capsys):
+    require_server("postgres")
+    monkeypatch.setattr(silence, "set_silent", lambda *_, **__: None)
+    host = f"--host=http://{HOST}:{free_ports(1)[0]}"
+    assert run(["drill", *APP, host, "--faults=dead-host", "--require=lost=0", "--json"]) == 2
+    (result,) = json.loads(capsys.readouterr().out)["faults"]
+    assert (result["outcome"], result["requirements"][0]["result"]) == ("not-tested", "unknown")
+    assert "cannot make a connection go silent" in Path("reports/latest/summary.md").read_text()

@@ -1,0 +1,157 @@
+"""The results, reports and comparisons of simulated rehearsals."""
+
+import json
+from typing import NamedTuple
+from xml.etree import ElementTree as ET
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.cli.main import run
+from orchestration.commands.rehearsal import records, report, results
+from orchestration.load.contract.request_log import Response
+from orchestration.runner.index import find_runs
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
+
+FOREVER_S = 1_000
+
+
+class Behavior(NamedTuple):
+    """What happens around a failover of 5 s."""
+
+    down_s: float = 5
+    new: int = 4
+    lingering: int = 0
+    stranded: int = 0
+    exit_code: int | None = None
+    lost_s: float = 0
+
+
+STUCK = Behavior(FOREVER_S, stranded=4)
+
+
+def save(folder, behaviors, require=""):
+    """Store a rehearsal. A fault without a behavior was not tested."""
+    for fault, behavior in behaviors.items():
+        if behavior is None:
+            continue
+        incident = Incident(phases=(("refused", 5),), steady_s=25, lost_s=behavior.lost_s)
+        simulation = Simulation([incident], rate=10, warmup_s=5)
+        drill = simulation.save(records.folder_of(folder, fault), require=require)
+        add_application(drill, {"POST /orders": (5, 5 + behavior.down_s)})
+        (drill.folder / "manifest.json").unlink()
+        record = {
+            "drill": drill.manifest,
+            "connections": {"before": 4, "during": 4, **behavior._asdict()},
+            "app_exit_code": behavior.exit_code,
+        }
+        (drill.folder / records.FAULT_FILE).write_bytes(msgspec.json.encode(record))
+    manifest = {
+        "kind": "rehearsal",
+        "run": f"rehearsal/{folder.name}",
+        "command": ["quorumeter", "drill"],
+        "started_at": "2025-06-01T10:02:00Z",
+        "status": "complete",
+        "clusters": [{"engine": "postgres", "followers": 2}],
+        "plan": {
+            "app": "./serve",
+            "workload": {"kind": "locust", "path": "users.py"},
+            "k": 1,
+            "faults": [*behaviors],
+            "users": 10,
+            "spawn_rate": None,
+            "rate_per_s": 10,
+            "settle_s": 10,
+            "timeout_s": 25,
+        },
+    }
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "manifest.json").write_text(json.dumps(manifest))
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("behavior", "expected", "text"),
+    [
+        (Behavior(), ("recovered", None, 0), "recovered from 1 of 1"),
+        (Behavior(stranded=1), ("recovered", "stayed-read-only", 0), "but 1 connection stayed"),
+        (Behavior(15, lingering=2), ("recovered", "left-late", 0), "for more than 8 s"),
+        (STUCK, ("not-recovered", "stayed-read-only", 99), "error 25006"),
+        (Behavior(FOREVER_S, new=0), ("not-recovered", "no-reconnect", 99), "opened no connection"),
+        (Behavior(FOREVER_S), ("not-recovered", "other", 99), "faults/read-only/app.log"),
+        (Behavior(exit_code=0), ("exited", "exited", 99), "The application exited"),
+        (Behavior(28), ("inconclusive", None, 2), "not seen to recover"),
+        (Behavior(0), ("inconclusive", None, 2), "No request failed or slowed"),
+        (Behavior(lost_s=1), ("recovered", None, 1), "lost 10 acknowledged writes"),
+        (None, ("not-tested", None, 2), "inconclusive"),
+    ],
+)
+def test_outcome_diagnosis_and_exit_code(tmp_path, behavior, expected, text):
+    summary = results.read(save(tmp_path, {"read-only": behavior}))
+    (result,) = summary.faults
+    assert (result.outcome, result.diagnosis, report.conclude(summary)[0]) == expected
+    document = report.document(records.read(tmp_path), summary)
+    assert text in " ".join([document.sentence, *map(str, document.warnings)])
+
+
+def test_report_has_a_timeline_and_test_cases_per_fault_and_is_listed_once(tmp_path):
+    behaviors = {"crash": Behavior(), "read-only": Behavior(12), "dead-host": None}
+    folder = save(tmp_path / "rehearsal" / "1", behaviors, require="app_downtime<8s")
+    run(["report", str(folder)])
+    assert {path.stem for path in folder.glob("*.png")} == {"timeline-crash", "timeline-read-only"}
+    cases = ET.parse(folder / "junit.xml").iter("testcase")  # noqa: S314 - our own file
+    assert [(case.get("classname").split(".")[-1], [e.tag for e in case]) for case in cases] == [
+        *[("crash", []), ("crash", []), ("read-only", [])],
+        *[("read-only", ["failure"]), ("dead-host", ["error"])],
+    ]
+    (listed,) = find_runs(tmp_path)
+    assert (listed.kind, listed.verdict, listed.tone) == ("rehearsal", "breached", "bad")
+
+
+def test_damaged_file_is_reported(tmp_path, capsys):
+    save(tmp_path, {"crash": Behavior()})
+    (tmp_path / "faults" / "crash" / records.FAULT_FILE).write_text("{")
+    assert run(["report", str(tmp_path)]) == 64
+    assert "cannot be read as a rehearsal" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("base", "new", "expected"),
+    [
+        (Behavior(), Behavior(7), ("similar", 0)),
+        (Behavior(), Behavior(15), ("unclear", 2)),
+        (Behavior(), STUCK, ("worse", 99)),
+        (STUCK, Behavior(), ("better", 0)),
+        (STUCK, STUCK, ("similar", 0)),
+        (STUCK, Behavior(lost_s=1), ("worse", 99)),
+        (STUCK, None, ("unknown", 2)),
+    ],
+)
+def test_comparison(tmp_path, capsys, base, new, expected):
+    folders = save(tmp_path / "base", {"crash": base}), save(tmp_path / "new", {"crash": new})
+    code = run(["compare", *map(str, folders), "--json", "--fail-on-regression"])
+    (fault,) = json.loads(capsys.readouterr().out)["faults"]
+    assert (fault["verdict"], code) == expected
+
+
+@given(full=st.none() | st.integers(101, 135), last=st.integers(90, 200), fails=st.booleans())
+def test_reads_are_judged_only_by_those_that_were_sent(full, last, fails):
+    """In tenths of a second, commits block from 100 to 150, and fill the pool at ``full``."""
+    lines = [Response("GET /stock", 0, ns(4))]  # a cold start
+    for tick in range(1, last + 1):
+        start_ns, end_ns = ns(tick / 10), ns(tick / 10 + 0.01)
+        lines.append(Response("GET /static", start_ns, end_ns))
+        lines.append(Response("GET /icon", start_ns, end_ns, "http_404"))
+        if full is None or not full <= tick < 150:
+            lines.append(Response("GET /stock", start_ns, end_ns))
+        elif fails:
+            lines.append(Response("GET /stock", start_ns, end_ns, "http_500"))
+        else:
+            lines.append(Response("GET /stock", start_ns, ns(14.95)))
+    expected = ("continued" if last > 125 else "unknown"), None
+    if full is not None and full <= last:
+        expected = "stopped", pytest.approx(full / 10 - 10)
+    lines.sort(key=lambda line: line.end_ns)
+    assert results.judge_reads(lines, ns(10), ns(15)) == expected

@@ -1,0 +1,71 @@
+"""Every fault of a rehearsal, on every engine that it supports."""
+
+import signal
+
+import psutil
+import pytest
+
+from orchestration.config.rehearsal import ENGINES
+from tests.cluster.drill.rehearsing import Rehearsal
+from tests.cluster.nodes import wait_until
+
+TOLERANCE_S = 0.5
+
+
+@pytest.fixture(params=ENGINES)
+def engine(request, require_server):
+    require_server(request.param)
+    return f"--engine={request.param}"
+
+
+def test_careful_pool_recovers_when_its_own_log_says(engine, tmp_path):
+    rehearsal = Rehearsal(tmp_path, "careful", engine, "--require=lost=0")
+    assert "recovered from 5 of 5 faults" in rehearsal.run(exit_code=0)
+    faults = rehearsal.faults
+    assert [result["drill"]["failovers"] for result in faults.values()] == [1, 1, 1, 0, 0]
+    assert not any(result["connections"]["stranded"] for result in faults.values())
+    assert faults["no-quorum"]["reads"] == "stopped"
+    assert faults.pop("one-standby")["downtime_s"] < faults["no-quorum"]["downtime_s"]
+    for fault, result in faults.items():
+        app, own_s = result["drill"]["application"], rehearsal.own_downtime_s(fault)
+        assert own_s > 4
+        assert app["downtime_at_least_s"] - TOLERANCE_S < own_s
+        assert own_s < app["downtime_at_most_s"] + TOLERANCE_S
+
+
+def test_naive_pool_stays_on_old_servers(engine, tmp_path):
+    rehearsal = Rehearsal(tmp_path, "naive", engine, "--faults=read-only,dead-host", "--timeout=5s")
+    assert "did not recover from 2 of 2 faults" in rehearsal.run(exit_code=99)
+    assert [
+        (result["diagnosis"], result["connections"]["stranded"])
+        for result in rehearsal.faults.values()
+    ] == [("stayed-read-only", 4), ("stayed-on-dead-host", 4)]
+
+
+def test_reads_with_their_own_pool_continue_and_copied_users_do_not_log_in(tmp_path):
+    rehearsal = Rehearsal(tmp_path, "split", "--faults=no-quorum", "--k=2", "--users=10")
+    assert "but reads continued" in rehearsal.run(exit_code=0)
+    (requests,) = rehearsal.out.glob("*/*/faults/*/application/requests.jsonl")
+    assert requests.read_text().count('"name":"GET /login"') == 10
+
+
+def test_exit_is_a_result_and_ctrl_c_keeps_it_and_removes_frozen_servers(tmp_path):
+    rehearsal = Rehearsal(tmp_path, "fragile", "--faults=crash,no-quorum")
+    with rehearsal.tool.started(*rehearsal.arguments) as process:
+        flag = "*/*/faults/no-quorum/application/steady-demand"
+        wait_until(lambda: any(rehearsal.out.glob(flag)), "the standbys are frozen", 300)
+        children = psutil.Process(process.pid).children()
+        process.send_signal(signal.SIGINT)
+        process.communicate()
+    assert process.returncode == 130
+    assert not any(child.is_running() for child in children)
+    rehearsal.assert_nothing_left()
+    crash, no_quorum = rehearsal.faults.values()
+    assert (crash["outcome"], crash["app_exit_code"]) == ("exited", 7)
+    assert no_quorum["outcome"] == "not-tested"
+
+
+def test_missing_table_is_reported_before_the_first_fault(tmp_path):
+    output = Rehearsal(tmp_path, "naive", schema="SELECT 1;").run(exit_code=2)
+    assert "Every POST /orders failed even before the fault" in output
+    assert 'relation "orders" does not exist' in output
