@@ -5,14 +5,13 @@ from enum import Enum
 from typing import NamedTuple
 
 from orchestration.commands.advise.cost import is_cost_known
-from orchestration.commands.advise.evidence import Ending, Source
-from orchestration.commands.advise.policy import policy_of
-from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
-from orchestration.config.limits import format_quorums
+from orchestration.commands.advise.evidence import Ending
+from orchestration.commands.advise.policy import policy_of, setting_name
+from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN, Advice, Option
 from orchestration.engines.runbook import replication_of, runbook_of
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
-from orchestration.text import exact
+from orchestration.text import exact, series
 
 
 class Status(Enum):
@@ -68,7 +67,8 @@ def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
         yield Status.NOT_RESUMED
     if option.engine in advice.skipped_losses or any(seen.is_loss for seen in relevant):
         yield Status.UNEXPLAINED_LOSS
-    if cluster and not all(drill.is_recovered for drill in cluster.drills):
+    has_failed_locally = any(fault.has_failed for fault in advice.rehearsed.get(option.engine, ()))
+    if has_failed_locally or (cluster and not all(drill.is_recovered for drill in cluster.drills)):
         yield Status.NOT_RECOVERED
     if not is_cost_known(option, advice):
         yield Status.COST_UNKNOWN
@@ -110,17 +110,13 @@ def _recommendation(option: Option, advice: Advice) -> str:
 
 def _open_question(advice: Advice) -> str:
     if not advice.options:
-        return "No k can be recommended, because the drills did not see how the cluster replicates."
-    question = f"It is not known yet whether any k {_needs(advice)}."
-    losing = {
-        option.k
-        for option in advice.options
-        for seen in option.observations
-        if seen.is_loss and seen.source is Source.DRILL and seen.known_k
-    }
-    if losing:
-        return f"A drill lost data at k={format_quorums(sorted(losing))}. {question}"
-    return question
+        return "No change is recommended, because the drills did not see which k are possible."
+    losing = [setting_name(option, advice) for option in advice.refuted_options]
+    if losing and not any(
+        option.k and option.is_tested and option.answer == UNKNOWN for option in advice.options
+    ):
+        return f"A drill lost data despite {series(losing)}. No tested k {_needs(advice)}."
+    return f"It is not known yet whether any k {_needs(advice)}."
 
 
 def _needs(advice: Advice) -> str:

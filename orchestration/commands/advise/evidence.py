@@ -37,6 +37,7 @@ class Source(StrEnum):
 
     DRILL = "drill"
     CHAOS = "chaos"
+    REHEARSAL = "rehearsal"
     BENCHMARK = "benchmark"
     GUARANTEE = "guarantee"
 

@@ -100,7 +100,7 @@ def drill_command(subject: Subject, url: str) -> str:
     else:
         return ANY_DRILL
     if workload and workload.kind == "locust" and workload.host:
-        options = workload_options(workload) | {"--init": None} | options
+        options = workload_options(workload) | {"--init": None, "--app": None} | options
     else:
         names.remove("--users")
     options |= {name: shell.value_of(command, name) for name in names}

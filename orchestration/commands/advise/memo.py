@@ -7,10 +7,15 @@ from typing import TYPE_CHECKING
 from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.commands.advise import drills
+from orchestration.commands.advise import drills, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
 from orchestration.commands.advise.evidence import DOWNTIME, Ending, of_quantity
-from orchestration.commands.advise.policy import option_with_same_cost, policy_of
+from orchestration.commands.advise.policy import (
+    is_measured_differently,
+    last_seen_setting,
+    option_with_same_cost,
+    policy_of,
+)
 from orchestration.commands.advise.requirements import (
     figure_in_words,
     resume_command,
@@ -44,6 +49,7 @@ def results(advice: Advice) -> Iterator[Result]:
     for engine, cluster in advice.existing.items():
         if engine not in by_engine and cluster.drills:
             by_engine[engine] = {
+                "Now": [last_seen_setting(engine, cluster)],
                 "Data loss": drills.losses(cluster, None),
                 "Downtime": drills.downtimes(cluster, None),
             }
@@ -56,6 +62,7 @@ def results(advice: Advice) -> Iterator[Result]:
 def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
     policy, cluster = policy_of(option, advice), advice.existing.get(option.engine)
     runbook = runbook_of(policy)
+    rehearsed = rehearsals.measured_risk(advice.rehearsed.get(option.engine, ()))
     is_benefit = option.k and not any(seen.is_loss for seen in option.observations)
     return {
         "Now": [runbook.now],
@@ -63,7 +70,7 @@ def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
         "Benefit" if is_benefit else "Data loss": _benefit(option, advice, policy),
         "Downtime": drills.downtimes(cluster, option.k) if cluster else _downtime(option, policy),
         "After a failover": [runbook.after_failover] if option.k else [],
-        "New risk": [runbook.too_few, *_blocking_zones(policy)] if option.k else [],
+        "New risk": [runbook.too_few, *rehearsed, *_blocking_zones(policy)] if option.k else [],
         "Limits": _limits(option, advice),
     }
 
@@ -86,6 +93,9 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
         if total_ms:
             text += f" ({ms(total_ms)} in total)"
         text += " in the sweep"
+        setting = recorded_engine(option.engine).client_setting(same.k, same.ack)
+        if setting and is_measured_differently(option, advice):
+            text += f" of {code(setting)}"
         if base := same.latency.cost_ms.against:
             text += f" compared with k={base}"
         yield f"{text}." if same is option else f"{text}, as at k={same.k}."
@@ -136,7 +146,11 @@ def _downtime(option: Option, policy: Policy) -> Iterator[str]:
 
 
 def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Section]]:
-    """Return the sections that a page shows, and those that it folds."""
+    """Return the sections that a page shows, and those that it folds.
+
+    A setting that is not recommended has been applied for a drill, so it can only be checked or
+    undone.
+    """
     policy = policy_of(option, advice)
     runbook = runbook_of(policy)
     prefix = f"{option.engine}: " if advice.has_several_engines else ""
@@ -149,6 +163,8 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         passages = [Passage(step.text, step.code, step.language) for step in parts]
         return Section(heading=prefix + heading, passages=passages, **flags)
 
+    if option not in advice.recommended_options:
+        return [steps("Verify", runbook.verification), steps("Undo", runbook.rollback)], []
     shown = [
         steps("Change", runbook.configuration),
         steps("Verify", runbook.verification),
@@ -168,9 +184,11 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
 
 
 def _weaker_runs(option: Option, advice: Advice, policy: Policy, runbook: Runbook) -> list[Passage]:
+    if not is_measured_differently(option, advice):
+        return []
     commands = "\n".join(advice.repeat_commands.get(option.engine, {}).get(policy.ack, []))
     texts = ["These commands measure the recommended configuration."]
-    if "--attach" in commands:
+    if "--attach" in commands and policy.ack not in policy.engine.attached_acks:
         texts += ["Apply it to the attached cluster first.", *runbook.attach_notes]
     return [Passage(" ".join(texts), commands, "sh")] if commands else []
 

@@ -31,6 +31,7 @@ from orchestration.commands.chaos.results import QuorumOutcome, further_failures
 from orchestration.commands.drill import protection
 from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.drill.verdict import interval_of
+from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import QuorumResult
 from orchestration.findings.configurations import Configuration
 
@@ -106,6 +107,21 @@ def of_chaos(
             yield downtime(least=outage.median_ms, most=None, ending=Ending.UNFINISHED)
         else:
             yield downtime(least=outage.median_ms, most=outage.median_ms, ending=Ending.FAILOVER)
+
+
+def of_rehearsal(run: RehearsalSummary) -> Iterator[Observation]:
+    """A rehearsal does not try to lose writes, so only a loss is evidence."""
+    for result in run.faults:
+        if result.lost:
+            yield Observation(
+                run=run.run,
+                source=Source.REHEARSAL,
+                k=run.k,
+                quantity=LOST,
+                least=result.lost,
+                most=None,
+                subject=result.fault,
+            )
 
 
 def of_drill(drill: Drill) -> Iterator[Observation]:

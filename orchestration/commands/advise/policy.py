@@ -1,11 +1,13 @@
 """The configuration that an option stands for; pure."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from orchestration.analysis.guarantees import Layout, guarantees, majority_quorum
 from orchestration.commands.advise.summary import Advice, ExistingCluster, Option
 from orchestration.engines.engine import Engine
-from orchestration.engines.runbook import Policy
+from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.report.markup import code
 from orchestration.runs.engines import recorded_engine
 
 
@@ -49,6 +51,39 @@ def option_with_same_cost(option: Option, advice: Advice) -> Option | None:
     return next((other for other in advice.options_of(option.engine) if other.k == k), None)
 
 
+def is_measured_differently(option: Option, advice: Advice) -> bool:
+    """Whether the cost is that of another acknowledgment level than the change sets."""
+    policy = policy_of(option, advice)
+    if not option.k or option.ack in {"", policy.ack}:
+        return False
+    if not policy.is_existing or option.ack not in policy.engine.acks:
+        return True
+    measured = replace(policy, ack=option.ack)
+    return runbook_of(measured).configuration != runbook_of(policy).configuration
+
+
+def last_seen_setting(engine: str, cluster: ExistingCluster) -> str:
+    """Return the runbook's sentence on the present state, which is the same for any k."""
+    configured = configured_engine(engine, cluster)
+    policy = Policy(
+        engine=configured,
+        k=0,
+        followers=max(reading.followers or 0 for reading in cluster.readings),
+        ack=next(iter(configured.acks)),
+        is_existing=True,
+        readings=(*cluster.readings,),
+    )
+    return runbook_of(policy).now
+
+
+def setting_name(option: Option, advice: Advice) -> str:
+    """Return "`WAIT 1` (k=1)" where clients choose k, and otherwise "k=1"."""
+    policy = policy_of(option, advice)
+    if setting := policy.engine.client_setting(option.k, policy.ack):
+        return f"{code(setting)} (k={option.k})"
+    return f"k={option.k}"
+
+
 def leaving_zone(engine: Engine, zones: Mapping[str, str], ack: str) -> int:
     """Return the least k at which a follower outside the leader's zone acknowledges each write.
 
@@ -73,7 +108,7 @@ def configured_engine(name: str, cluster: ExistingCluster | None) -> Engine:
 def recommended_ack(engine: Engine, measured: str, k: int, followers: int) -> str:
     """Return the ack of the runs, or the engine's own default if that is stronger."""
     if engine.needs_majority:
-        return "majority" if k <= majority_quorum(followers) else "fsync"
+        return "majority" if measured == "majority" or k <= majority_quorum(followers) else "fsync"
     weakest_first: list[str] = [*engine.acks]
     enough = weakest_first[weakest_first.index(engine.default_ack or weakest_first[0]) :]
     return measured if measured in enough else enough[0]

@@ -11,7 +11,7 @@ from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.decision import decide
 from orchestration.commands.advise.existing import ANY_DRILL
 from orchestration.commands.advise.next_command import option_to_drill
-from orchestration.commands.advise.policy import policy_of
+from orchestration.commands.advise.policy import is_measured_differently, policy_of
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.advise.tables import cautions_of, tables
 from orchestration.config.limits import format_quorums
@@ -35,13 +35,13 @@ from orchestration.text import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from orchestration.commands.advise.summary import Advice, Option
+    from orchestration.commands.advise.summary import Advice
 
 
 def document(advice: Advice, footnote: str) -> Document:
     status, headline, _ = decide(advice)
-    chosen = advice.recommended_options
-    memos = [memo.sections(option, advice) for option in chosen]
+    described = advice.recommended_options or advice.refuted_options[:1]
+    memos = [memo.sections(option, advice) for option in described]
     evidence, *further = tables(advice)
     runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
     return Document(
@@ -92,41 +92,50 @@ def memo_text(page: Document) -> str:
 def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from cautions_of([main_cost(option, advice) for option in advice.options])
     yield from map(Caution, advice.warnings)
-    for option in _refuted_options(advice):
+    for option in advice.refuted_options:
         causes = runbook_of(policy_of(option, advice)).loss_causes
         yield Caution(causes or f"k={option.k} did not keep its guarantee.", drills.LEAVE_OUT)
     for option in advice.recommended_options:
-        policy = policy_of(option, advice)
-        yield from map(Caution, runbook_of(policy).cautions)
-        if option.k and option.ack not in {"", policy.ack}:
-            yield Caution(
-                "The runs used a weaker `--ack` than recommended, so the cost can be higher."
-            )
+        yield from map(Caution, runbook_of(policy_of(option, advice)).cautions)
+        if is_measured_differently(option, advice):
+            ack = policy_of(option, advice).ack
+            yield Caution(f"The runs did not use `--ack {ack}`, so the cost can differ.")
     if any(option.k and not option.is_tested for option in advice.recommended_options):
         yield Caution(
-            "No failover was tested at this k, so the advice relies on its guarantees.",
+            "Data loss was not tested at this k, so the advice relies on its guarantees.",
             "Apply it in staging, and cause a failover during a drill."
             if _drill_command(advice)
             else "",
         )
-    if advice.existing and {option.k for option in advice.options} == {0}:
-        yield Caution("Only k=0 was measured.", "Sweep with `--set-quorum`, or use `estimate`.")
+    yield from _missing_sweeps(advice)
     if not advice.chosen:
         yield from map(Caution, _reasons(advice))
 
 
-def _refuted_options(advice: Advice) -> list[Option]:
-    """Return those at which a drill lost writes despite synchronous replication."""
-    return [
-        option
-        for option in advice.options
-        if any(seen.is_loss and seen.known_k for seen in option.drilled)
-    ]
+def _missing_sweeps(advice: Advice) -> Iterator[Caution]:
+    """Say how to get a cost on an existing cluster that reveals its k."""
+    for name, cluster in advice.existing.items():
+        engine = recorded_engine(name)
+        measured = [option.k for option in advice.options_of(name) if option.ack]
+        is_hidden = all(reading.quorum is None for reading in cluster.readings)
+        if len(measured) > 1 or (is_hidden and not measured):
+            continue
+        remedy = "Run `quorumeter sweep --attach`"
+        if engine.attached_acks:
+            remedy += f" with `--ack {engine.attached_acks[0]}`"
+        elif cluster.manager:
+            remedy += " with `--set-quorum`"
+        elif measured:
+            remedy += " with several values of `--k`"
+        if engine.observer:
+            remedy += ", or `quorumeter estimate`"
+        cause = f"Only k={measured[0]} was measured." if measured else "No cost was measured."
+        yield Caution(cause, f"{remedy}.")
 
 
 def _drill_command(advice: Advice) -> str | None:
     """Return the command that tests a k, if no run has."""
-    refuted = {option.engine for option in _refuted_options(advice)}
+    refuted = {option.engine for option in advice.refuted_options}
     for engine, cluster in advice.existing.items():
         option = option_to_drill(advice, engine)
         can_help = engine not in refuted and recorded_engine(engine).probe

@@ -153,8 +153,9 @@ class _Checker:
         if rate := advice.rate_needed:
             text = f"your {exact(rate)} {rate_unit_of(advice.workloads.get(option.engine))}"
             yield self.check(Requirement(RATE, ">=", rate, text))
-        needs_majority = recorded_engine(option.engine).needs_majority
-        if needs_majority and option.k < majority_quorum(option.followers):
+        # If the server chose the majority, it has accounted for members without a vote.
+        majority = 1 if option.ack == "majority" else majority_quorum(option.followers)
+        if recorded_engine(option.engine).needs_majority and option.k < majority:
             yield _Check(MISSED, BELOW_MAJORITY)
         if doubt and option.k:
             yield _Check(UNKNOWN, f"{WAIT_DOUBTS[doubt]}; {CHECK_WAIT}")

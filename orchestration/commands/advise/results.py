@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
-from orchestration.commands.advise import existing, observing
+from orchestration.commands.advise import existing, observing, rehearsals
 from orchestration.commands.advise.cost import slowest_request
 from orchestration.commands.advise.evidence import LOSS_EVENTS, figure_of
 from orchestration.commands.advise.joining import (
@@ -36,6 +36,7 @@ from orchestration.commands.advise.summary import (
 )
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
+from orchestration.engines.engine import Engine
 from orchestration.engines.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.findings.waiting import doubt_about_wait
@@ -121,6 +122,10 @@ class _Advisor:
         commands = [(run.manifest.run, _command_of(run)) for run in _benchmarks(subject)]
         commands += [(run.run, run.command) for run in others]
         advice.runs.extend(name for name, _ in commands)
+        if subject.rehearsals:
+            advice.runs.extend(run.run for run in subject.rehearsals)
+            advice.warnings.extend(rehearsals.warnings(subject.rehearsals))
+            advice.rehearsed[subject.engine] = [*rehearsals.rehearsed_faults(subject.rehearsals)]
         advice.commands.extend(shell.join(command) for _, command in commands if command)
         advice.repeat_commands[subject.engine] = _repeat_commands(subject, self._ack)
         if subject.skipped_losses:
@@ -176,6 +181,8 @@ class _Advisor:
             )
         if self._cluster:
             observations += [seen for seen in self._cluster.observations if seen.k == k]
+        for rehearsal in subject.rehearsals:
+            observations += [seen for seen in observing.of_rehearsal(rehearsal) if seen.k == k]
         events = figure_of(observations, LOSS_EVENTS)
         return Option(
             engine=subject.engine,
@@ -258,18 +265,19 @@ def _sustained(objective: str, result: QuorumResult) -> Sustained:
 
 def _repeat_commands(subject: Subject, measured: str) -> dict[str, list[str]]:
     """Return the commands that repeat the runs with each other acknowledgment level."""
+    engine = recorded_engine(subject.engine)
     commands = [run.command for run in subject.chaos]
     if subject.sweep:
         commands.insert(0, _command_of(subject.sweep))
     return {
-        ack: [*dict.fromkeys(_with_ack(command, ack) for command in commands if command)]
-        for ack in recorded_engine(subject.engine).acks
+        ack: [*dict.fromkeys(_with_ack(command, ack, engine) for command in commands if command)]
+        for ack in engine.acks
         if ack != measured
     }
 
 
-def _with_ack(command: Sequence[str], ack: str) -> str:
-    if shell.value_of(command, "--attach"):
+def _with_ack(command: Sequence[str], ack: str, engine: Engine) -> str:
+    if shell.value_of(command, "--attach") and ack not in engine.attached_acks:
         return shell.join(command)  # the deployment's own settings decide
     changes: dict[str, object] = {"--ack": ack}
     if ack == "majority":  # which is only one k

@@ -27,6 +27,7 @@ from orchestration.commands.advise.joining import (
 from orchestration.commands.advise.stored import AnyRun, CostRun, Drill, Origin, origin_of
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
+from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
 from orchestration.engines.identity import Relation
@@ -68,6 +69,7 @@ class Subject:
 
     Attributes:
         chaos: each has only the outcomes that are used, so that no two have the same k.
+        rehearsals: likewise, each has only the faults that no newer one has decided.
         history: every run on the existing cluster, used or not.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
     """
@@ -77,6 +79,7 @@ class Subject:
     search: SearchRun | None = None
     chaos: list[ChaosSummary] = field(default_factory=list)
     drills: list[Drill] = field(default_factory=list)
+    rehearsals: list[RehearsalSummary] = field(default_factory=list)
     history: list[Origin] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     skipped_losses: list[str] = field(default_factory=list)
@@ -117,6 +120,7 @@ class _Selector:
         for subject in subjects:
             self._add_search(subject)
             self._add_chaos(subject)
+            self._add_rehearsals(subject)
             self._report_skipped_losses(subject)
         advised = {subject.engine for subject in subjects}
         for path, origin in self._origins.items():
@@ -258,6 +262,21 @@ class _Selector:
         subject.chaos = [*used.values()]
         self._admits(path, None if is_used else SUPERSEDED)
 
+    def _add_rehearsals(self, subject: Subject) -> None:
+        """A newer result replaces an older one, which is usually from before a fix."""
+        for path, run in self._of(subject, RehearsalSummary).items():
+            decided = {result.fault for newer in subject.rehearsals for result in newer.faults}
+            faults = [
+                result
+                for result in run.faults
+                if result.lost or not (result.is_undecided or result.fault in decided)
+            ]
+            obstacle = _why_other_application(run, subject)
+            if obstacle is None and not faults:
+                obstacle = SUPERSEDED if decided else Obstacle(Why.UNUSABLE, "it is inconclusive")
+            if self._admits(path, obstacle):
+                subject.rehearsals.append(replace(run, faults=faults))
+
     def _report_skipped_losses(self, subject: Subject) -> None:
         shown = {outcome.k for run in subject.chaos for outcome in run.outcomes if outcome.lost}
         lost = {path: drill.summary.lost for path, drill in self._of(subject, Drill).items()}
@@ -374,6 +393,16 @@ def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
     if subject.search:
         return SUPERSEDED._replace(remedy="Pass only the one with your SLO.")
     return None
+
+
+def _why_other_application(run: RehearsalSummary, subject: Subject) -> Obstacle | None:
+    workloads = [drill.manifest.plan.workload for drill in subject.drills]
+    if subject.sweep:
+        workloads.append(subject.sweep.manifest.custom)
+    for workload in filter(None, workloads):
+        if workload.path == run.workload.path or workload.digest == run.workload.digest:
+            return None
+    return Obstacle(Why.OTHER_CLUSTER, "neither the sweep nor a drill used its locustfile")
 
 
 def _why_unusual(run: ChaosSummary, newest_first: Mapping[Path, ChaosSummary]) -> Obstacle | None:

@@ -15,6 +15,8 @@ from orchestration.commands.drill.records import DrillManifest, Setting
 from orchestration.commands.drill.summary import APPLICATION_DOUBTS, DrillSummary
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.estimate.report import read as read_estimate
+from orchestration.commands.rehearsal.results import read as read_rehearsal
+from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.report import read as read_search
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.engines.identity import Identity, identify
@@ -39,7 +41,7 @@ class Drill(NamedTuple):
 
 
 CostRun = Run | EstimateRun
-AnyRun = CostRun | Drill | ChaosSummary | SearchRun
+AnyRun = CostRun | Drill | ChaosSummary | SearchRun | RehearsalSummary
 
 
 class Origin(NamedTuple):
@@ -71,6 +73,8 @@ def origin_of(run: AnyRun) -> Origin:
         return Origin(run.manifest.run, plan.engine, plan.url, [first, *run.later_readings])
     if isinstance(run, SearchRun):
         return origin_of(run.run)
+    if isinstance(run, RehearsalSummary):
+        return Origin(run.run, run.engine, "", [Revealed()])
     if isinstance(run, ChaosSummary):
         return _origin(run.run, run.cluster, Revealed())
     manifest = run if isinstance(run, EstimateRun) else run.manifest
@@ -93,6 +97,7 @@ _READERS: Final[Mapping[str, Callable[[Path], AnyRun]]] = {
     folder.DRILL: read_drill,
     folder.CHAOS: lambda path: chaos_results.summarise(chaos_results.read(path)),
     folder.SATURATE: read_search,
+    folder.REHEARSAL: read_rehearsal,
 }
 
 

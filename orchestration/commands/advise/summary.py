@@ -7,7 +7,9 @@ import msgspec
 from orchestration.commands.advise.evidence import LOST, Figure, Observation, Source, figure_of
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.rehearsal.summary import Reads
 from orchestration.commands.saturate.results import SearchOutcome
+from orchestration.config.rehearsal import Fault
 from orchestration.config.requirements import Requirement
 from orchestration.engines.revealed import Revealed
 from orchestration.findings.configurations import Configuration
@@ -57,6 +59,17 @@ class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_recovered(self) -> bool:
         return not self.application or self.application.is_recovered
+
+
+class RehearsedFault(msgspec.Struct, frozen=True, kw_only=True):
+    """How the application reacted to one fault of a local cluster."""
+
+    run: str
+    fault: Fault
+    fault_s: float
+    has_failed: bool
+    reads: Reads | None
+    reads_stopped_after_s: float | None
 
 
 class Estimated(msgspec.Struct, frozen=True):
@@ -171,6 +184,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     repeat_commands: dict[str, dict[str, list[str]]] = {}
     workloads: dict[str, OwnWorkload] = {}
     existing: dict[str, ExistingCluster] = {}
+    rehearsed: dict[str, list[RehearsedFault]] = {}
     requests: dict[str, str] = {}
     provisional: dict[str, int] = {}
     skipped_losses: dict[str, list[str]] = {}
@@ -197,6 +211,15 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     def recommended_options(self) -> list[Option]:
         quorums = self.provisional | self.chosen
         return [option for option in self.options if quorums.get(option.engine) == option.k]
+
+    @property
+    def refuted_options(self) -> list[Option]:
+        """Those at which a drill lost writes despite synchronous replication."""
+        return [
+            option
+            for option in self.options
+            if any(seen.is_loss and seen.known_k for seen in option.drilled)
+        ]
 
     @property
     def rate_needed(self) -> float | None:

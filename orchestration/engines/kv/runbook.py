@@ -9,6 +9,10 @@ from orchestration.engines.runbook import (
     reach_followers,
 )
 
+_TOO_FEW_LEFT = (
+    "Too few followers remain until the old leader rejoins. Accept rejected writes until then, "
+    "lower k, or add a follower."
+)
 _STOP_LEADER = (
     "Stop the old leader if you can reach it. The failover is also safe if you cannot, because a "
     "leader that has been replaced can no longer reach its write quorum."
@@ -56,6 +60,7 @@ def runbook(policy: Policy) -> Runbook:
         ),
         conditions=(memory,) * (policy.ack != "fsync"),
         too_few=f"{if_too_few(policy)}, the leader rejects writes.",
+        after_failover=_TOO_FEW_LEFT if policy.k == policy.followers else "",
         downtime_notes=(
             "After a partition, the failover itself waits up to 3 s for the unreachable leader.",
         ),
@@ -71,7 +76,5 @@ def runbook(policy: Policy) -> Runbook:
                 "sh",
             ),
         ),
-        rollback=(
-            Step("Repeat the request under Configuration, with the previous `write_quorum`."),
-        ),
+        rollback=(Step("Repeat the request under Change, with the previous `write_quorum`."),),
     )

@@ -1,0 +1,46 @@
+"""What rehearsals on a local cluster add to the advice; pure.
+
+They show how the application reacts to a fault. Their downtimes are never used, because the
+rehearsal itself decides how long a fault lasts.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from orchestration.commands.advise.summary import RehearsedFault
+from orchestration.commands.rehearsal.summary import RehearsalSummary
+from orchestration.report.markup import literal
+from orchestration.text import count, exact, seconds, series
+
+
+def rehearsed_faults(runs: Sequence[RehearsalSummary]) -> Iterator[RehearsedFault]:
+    for run in runs:
+        for result in run.faults:
+            yield RehearsedFault(
+                run=run.run,
+                fault=result.fault,
+                fault_s=run.fault_s,
+                has_failed=result.has_failed,
+                reads=result.reads,
+                reads_stopped_after_s=result.reads_stopped_after_s,
+            )
+
+
+def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
+    for run in runs:
+        name = literal(run.run)
+        if failed := [result.fault for result in run.faults if result.has_failed]:
+            yield f"{name}: The application did not recover from {series(failed)}."
+        if lost := sum(result.lost for result in run.faults):
+            yield f"{name} lost {count(lost, 'acknowledged write')} at k={run.k}."
+
+
+def measured_risk(faults: Sequence[RehearsedFault]) -> Iterator[str]:
+    """Yield what the application's reads did while its commits had no quorum."""
+    for result in faults:
+        if result.fault != "no-quorum":
+            continue
+        when = f"In a local rehearsal of {exact(result.fault_s)} s without a quorum"
+        if result.reads == "stopped":
+            yield f"{when}, reads stopped after {seconds(result.reads_stopped_after_s or 0.0)}."
+        elif result.reads == "continued":
+            yield f"{when}, reads continued."
