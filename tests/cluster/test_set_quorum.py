@@ -13,7 +13,7 @@ from orchestration import shell
 from orchestration.engines import journal
 from orchestration.engines.base import quorum_command
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.postgres.queries import quorum_of
+from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError, ExitCode
 from tests.cluster.drill.patroni import SECRET, Deployment
 from tests.cluster.nodes import wait_until

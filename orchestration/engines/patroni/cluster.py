@@ -28,7 +28,8 @@ from orchestration.engines.postgres.local import (
     free_shared_memory,
     run_psql,
 )
-from orchestration.engines.postgres.queries import SETTING, PostgresServers, quorum_of
+from orchestration.engines.postgres.queries import SETTING, PostgresServers
+from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports

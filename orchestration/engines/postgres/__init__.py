@@ -34,6 +34,14 @@ class Postgres(Engine):
 
         return parse(address, option)
 
+    def cluster_address(self, url: str) -> str:
+        from orchestration.engines.postgres import address  # noqa: PLC0415 - keeps --help fast
+
+        try:
+            return address.servers_and_database(url)
+        except ValueError:
+            return super().cluster_address(url)
+
     def free_connections(self, url: str, secret: str) -> int:
         from orchestration.engines.postgres import queries  # noqa: PLC0415 - keeps --help fast
 

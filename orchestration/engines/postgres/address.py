@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode
 
-from orchestration.engines.address import check_parameters, scheme_of, without_driver
+from orchestration.engines.address import check_parameters, join_host, scheme_of, without_driver
 from orchestration.engines.postgres import POSTGRES
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.passwords import has_password
@@ -136,6 +136,20 @@ def host_and_port(url: str) -> tuple[str, str]:
     """Return the host and the port of a URL from `server_urls`."""
     server = _split(_parameters_of(url))[0]
     return server.get("host") or server.get("hostaddr", ""), server["port"]
+
+
+def servers_and_database(url: str) -> str:
+    """Return "db1:5432,db2:5432/shop". Behind a pooler, the database selects the cluster too.
+
+    Raises:
+        ValueError: libpq does not accept the URL.
+    """
+    parameters = _parameters_of(url)
+    servers = {
+        join_host(server.get("hostaddr") or server.get("host", ""), server["port"])
+        for server in _split(parameters)
+    }
+    return f"{','.join(sorted(servers))}/{parameters.get('dbname', '')}"
 
 
 def _from_driver_url(address: str, *, keeps_routing: bool) -> str:

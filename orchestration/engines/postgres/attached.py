@@ -9,17 +9,23 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.polling import holds_within, wait_until
-from orchestration.engines.postgres import runbook, safety
+from orchestration.engines.postgres import safety
 from orchestration.engines.postgres.address import host_and_port, server_urls
+from orchestration.engines.postgres.managers import MANAGERS
 from orchestration.engines.postgres.queries import (
     SETTING,
     TABLE,
     PostgresServers,
-    listed_names,
-    quorum_of,
 )
-from orchestration.engines.postgres.revealed import MANAGERS, reveal
+from orchestration.engines.postgres.revealed import AUTO_FILE, reveal
 from orchestration.engines.postgres.state import StandbyState, State
+from orchestration.engines.postgres.syntax import (
+    SYNCHRONOUS_COMMIT,
+    listed_names,
+    literal,
+    quorum_of,
+    standby_names,
+)
 from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.text import exact, series
@@ -60,10 +66,11 @@ NOT_WAITING = {
 # chooses the next primary by what it wrote into the setting.
 WHY_FIXED = {
     **NOT_WAITING,
-    MANAGERS["patroni"]: "Patroni manages {setting}",
-    MANAGERS["cloudnativepg"]: "CloudNativePG manages {setting}",
-    MANAGERS["pg_auto_failover"]: "pg_auto_failover manages {setting}",
-    MANAGERS["stolon"]: "Stolon manages {setting}",
+    **{
+        manager.condition: f"{manager.title} manages {{setting}}"
+        for manager in MANAGERS.values()
+        if not manager.is_service
+    },
     "{may_not_set}": "the role {user} lacks the privilege ALTER SYSTEM ON PARAMETER {setting}",
     "NOT has_function_privilege('pg_reload_conf()', 'EXECUTE')": (
         "the role {user} lacks the privilege EXECUTE ON FUNCTION pg_reload_conf()"
@@ -102,7 +109,6 @@ FLUSH_TIMEOUT_S = 1.0
 CURRENT_POSITION = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
 # No standby has this name. It marks a value as ours: ANY 1 ("db2", "db3", "quorumeter").
 MARK = "quorumeter"
-AUTO_FILE = "postgresql.auto.conf"
 SET_TIMEOUT_S = 5.0
 # Our own statements wait for no standby, and for a lock 3 s at most.
 SHORT_WAITS = "SET synchronous_commit = local; SET lock_timeout = '3s'"
@@ -256,7 +262,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def ack(self) -> str:
         """From ``synchronous_commit`` as this user's sessions have it."""
         level = self.replication().synchronous_commit
-        kinds = {value: kind for kind, value in runbook.SYNCHRONOUS_COMMIT.items()}
+        kinds = {value: kind for kind, value in SYNCHRONOUS_COMMIT.items()}
         return kinds.get(level, f"synchronous_commit={level}")
 
     def quorum(self) -> Quorum:
@@ -295,7 +301,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return reveal(
             lambda query: self._ask(self.leader_url, query)[0],
             state.synchronous_standby_names,
-            waits=state.waits,
+            state.synchronous_commit,
         )
 
     def quorum_setting(self) -> QuorumSetting | None:
@@ -339,7 +345,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         super().set_quorum(k)
         if self.may_edit_setting():
             method = self.spec.settings.get("synchronous_standbys", "ANY")
-            self.apply_quorum(runbook.standby_names(method, k, [*self.counted(), MARK]))
+            self.apply_quorum(standby_names(method, k, [*self.counted(), MARK]))
 
     def setting(self) -> Mapping[str, str]:
         """``synchronous_standby_names`` as the owner has it, and the file that sets it."""
@@ -348,7 +354,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         value, file = self._value()
         if MARK in listed_names(value):
             raise ClusterError(
-                f"{self.leader_url} has {SETTING} = {runbook.literal(value)}, which another "
+                f"{self.leader_url} has {SETTING} = {literal(value)}, which another "
                 "Quorumeter run has set. If it is in progress, wait for it. If it was killed, "
                 "attach with its URL to restore the original value, or change it manually."
             )
@@ -369,7 +375,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
         wait_until(
             is_back,
-            f"{SETTING} has not returned to {runbook.literal(setting[SETTING])}",
+            f"{SETTING} has not returned to {literal(setting[SETTING])}",
             SET_TIMEOUT_S,
         )
 
@@ -429,4 +435,4 @@ def _change_back(setting: Mapping[str, str]) -> str:
     value = setting[SETTING]
     if not setting.get("file", AUTO_FILE if value else "").endswith(AUTO_FILE):
         return f"RESET {SETTING}"
-    return f"SET {SETTING} = {runbook.literal(value)}"
+    return f"SET {SETTING} = {literal(value)}"

@@ -23,6 +23,7 @@ from orchestration.engines.postgres.address import (
     server_urls,
     with_environment,
 )
+from orchestration.engines.postgres.managers import untested_manager
 from orchestration.engines.postgres.revealed import reveal
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
@@ -127,17 +128,20 @@ class PostgresSession:
         )
         durability = f"synchronous_commit = {level}, synchronous_standby_names = '{standbys}'"
         waits = bool(standbys) and level not in {"off", "local"}
+        revealed = reveal(self._query, standbys, level)
         return ServerInfo(
             POSTGRES.name,
             f"PostgreSQL {version.split()[0]}",
             durability,
             database,
             caveat=f"The drill uses the schema {schema}.",
-            replication=self._replication(waits=waits),
-            revealed=reveal(self._query, standbys, waits=waits),
+            replication=self._replication(revealed.manager, waits=waits),
+            revealed=revealed,
         )
 
-    def _replication(self, *, waits: bool) -> Replication | None:
+    def _replication(self, manager: str, *, waits: bool) -> Replication | None:
+        if untested_manager(manager) and not waits:
+            return None
         # A managed service may replicate without a visible standby, or deny access to this view.
         with suppress(ProbeError):
             (senders,) = self._query(

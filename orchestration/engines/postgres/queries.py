@@ -8,14 +8,13 @@ connected, a commit waits indefinitely; if its client gives up, the write stays 
 from __future__ import annotations
 
 import json
-import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.connections import ConnectedCluster
 from orchestration.engines.polling import wait_until
-from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.address import host_and_port
+from orchestration.engines.postgres.syntax import STANDBY_NAMES, listed_names, literal, quorum_of
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.postgres import FREE_CONNECTIONS, connection_defaults, refusal
@@ -28,14 +27,13 @@ if TYPE_CHECKING:
 
 # The ``sync_state`` of standbys in pg_stat_replication, under ANY k (...) and FIRST k (...).
 STANDBY_STATES = {"ANY": ("quorum",), "FIRST": ("sync", "potential")}
-SETTING = runbook.STANDBY_NAMES
+SETTING = STANDBY_NAMES
 # The primary's WAL senders reload the setting even if their standby is frozen. A standby that has
 # not reported a position yet is always "async".
 STREAMING = """
 SELECT application_name, sync_state FROM pg_stat_replication
 WHERE state = 'streaming' AND flush_lsn IS NOT NULL
 """
-_STANDBY_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
 TABLE = "quorumeter.kv"
 # Half-empty pages have room for the next version of a row: then an update changes no index.
 CREATE = f"""
@@ -61,7 +59,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             wanted: its new value.
             standbys: how many standbys must also be connected.
         """
-        self._set(f"SET {SETTING} = {runbook.literal(wanted)}")
+        self._set(f"SET {SETTING} = {literal(wanted)}")
         states = STANDBY_STATES[wanted.partition(" ")[0]] if wanted else ("async",)
         names = listed_names(wanted)
 
@@ -85,7 +83,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         A primary does not know at which addresses clients reach its standbys.
         """
         servers = json.dumps([host_and_port(url) for url in server_urls])
-        comment = f"COMMENT ON TABLE {TABLE} IS {runbook.literal(servers)}"
+        comment = f"COMMENT ON TABLE {TABLE} IS {literal(servers)}"
         self._ask(self.leader_url, f"{CREATE}; {comment}")
 
     def has_table(self, url: str) -> bool:
@@ -188,20 +186,3 @@ def error_of(url: str, problem: psycopg.Error) -> ClusterError:
     if response := refusal(problem):
         return RefusedError(f"{url} {response}")
     return ClusterError(f"The connection to {url} failed: {problem}")
-
-
-def quorum_of(setting: str) -> int:
-    """The k of "ANY 2 (a, b)", "FIRST 1 (a)", "2 (a, b)" or "a, b"."""
-    if not setting.strip():
-        return 0
-    match = re.match(r"\s*(?:ANY|FIRST)?\s*(\d+)\s*\(", setting, re.IGNORECASE)
-    return int(match[1]) if match else 1
-
-
-def listed_names(setting: str) -> list[str]:
-    """Return the names in 'ANY 1 ("db-2", db3)' or in 'db2, db3'."""
-    inside = re.fullmatch(
-        r"\s*(?:ANY|FIRST)?\s*\d+\s*\((.*)\)\s*", setting, re.IGNORECASE | re.DOTALL
-    )
-    matches = _STANDBY_NAME.findall(inside[1] if inside else setting)
-    return [bare or quoted.replace('""', '"') for quoted, bare in matches]

@@ -2,55 +2,132 @@
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
-from orchestration.engines.postgres.queries import quorum_of
+from orchestration.engines.postgres.managers import MANAGERS, untested_manager
+from orchestration.engines.postgres.syntax import (
+    STANDBY_NAMES,
+    WITHOUT_WAIT,
+    is_by_priority,
+    listed_names,
+    quorum_of,
+)
 from orchestration.engines.revealed import Revealed
 from orchestration.errors import ClusterError
 
+AUTO_FILE: Final = "postgresql.auto.conf"
 # A standby is a physical copy of its primary, and so has the same identifier.
 _CLUSTER_ID: Final = "SELECT system_identifier FROM pg_control_system()"
-# Every role sees the application names of other sessions.
-_SESSION: Final = "EXISTS (SELECT FROM pg_stat_activity WHERE application_name ~ '^{}')"
-MANAGERS: Final = {
-    "patroni": _SESSION.format("Patroni"),
-    "cloudnativepg": _SESSION.format("cnpg"),
-    "pg_auto_failover": _SESSION.format("pgautofailover_standby_"),
-    "stolon": _SESSION.format("stolon_"),
-}
-"""For each manager, a SQL condition that is true on a primary that it manages."""
 _MANAGER: Final = "SELECT CASE {} ELSE '' END".format(
-    " ".join(f"WHEN {condition} THEN '{name}'" for name, condition in MANAGERS.items())
+    " ".join(f"WHEN {manager.condition} THEN '{name}'" for name, manager in MANAGERS.items())
 )
 # Without pg_monitor, only the name and the pid are visible. A standby yields no row.
-_STANDBYS: Final = """
-SELECT count(*) FROM pg_stat_replication
-WHERE (state IS NULL OR replay_lsn IS NOT NULL)
-  AND application_name NOT IN ('pg_receivewal', 'pg_basebackup')
-  AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical')
+_RECEIVERS: Final = """
+SELECT count(*) FILTER (WHERE is_standby),
+  coalesce(string_agg(name, ', ' ORDER BY name) FILTER (WHERE is_standby), ''),
+  coalesce(string_agg(name, ', ' ORDER BY name) FILTER (WHERE NOT is_standby), '')
+FROM (
+  SELECT quote_ident(application_name) AS name,
+    (state IS NULL OR replay_lsn IS NOT NULL)
+    AND application_name !~ '^(pg_receivewal$|barman_)'
+    AND NOT EXISTS (
+      SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical'
+    ) AS is_standby
+  FROM pg_stat_replication WHERE application_name <> 'pg_basebackup'
+) AS receivers
 HAVING NOT pg_is_in_recovery()
+"""
+_SOURCE: Final = """
+SELECT coalesce(substring(sourcefile FROM '[^/]*$'), source) FROM pg_settings
+WHERE name = 'synchronous_standby_names'
+"""
+_EXEMPT: Final = """
+SELECT coalesce(string_agg(
+  concat_ws(' in ', 'role ' || rolname, 'database ' || datname), ', ' ORDER BY rolname, datname
+), '')
+FROM pg_db_role_setting CROSS JOIN unnest(setconfig) AS setting
+  LEFT JOIN pg_roles ON pg_roles.oid = setrole
+  LEFT JOIN pg_database ON pg_database.oid = setdatabase
+WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$'
 """
 
 
-def reveal(first_row: Callable[[str], Sequence[object]], names: str, *, waits: bool) -> Revealed:
+class Reading(NamedTuple):
+    """A `Revealed` with its settings parsed. Runs up to version 0.4.0 have only ``k``.
+
+    Attributes:
+        source: the file that sets ``standby_names`` if visible, or else ``pg_settings.source``.
+        level: ``synchronous_commit`` for the role of the run.
+        exempt: the roles and databases whose own ``synchronous_commit`` waits for no standby.
+    """
+
+    k: int | None = None
+    standby_names: str | None = None
+    source: str = ""
+    level: str = ""
+    exempt: str = ""
+    standbys: Sequence[str] = ()
+    other_receivers: Sequence[str] = ()
+
+    @classmethod
+    def of(cls, revealed: Revealed) -> "Reading":
+        settings, k = revealed.settings, revealed.quorum
+        names, level = settings.get(STANDBY_NAMES), settings.get("synchronous_commit", "")
+        if names is not None and not untested_manager(revealed.manager):
+            k = _effective_k(names, level)  # even while no standby is connected
+        return cls(
+            k=k,
+            standby_names=names,
+            source=settings.get("source", ""),
+            level=level,
+            exempt=settings.get("exempt", ""),
+            standbys=listed_names(settings.get("standbys", "")),
+            other_receivers=listed_names(settings.get("other_receivers", "")),
+        )
+
+    @property
+    def is_by_priority(self) -> bool:
+        return is_by_priority(self.standby_names or "")
+
+
+def reveal(first_row: Callable[[str], Sequence[object]], names: str, level: str) -> Revealed:
     """Ask for each value separately, because an owner may have revoked any of the privileges.
 
     Args:
         names: the value of ``synchronous_standby_names``.
-        waits: whether ``synchronous_commit`` lets commits wait for those standbys.
+        level: the value of ``synchronous_commit``.
     """
 
-    def value_of(query: str) -> str:
+    def row_of(query: str) -> list[str]:
         with suppress(ClusterError, IndexError):
-            return str(first_row(query)[0])
-        return ""
+            return [str(value) for value in first_row(query)]
+        return []
 
-    standbys = value_of(_STANDBYS)
-    followers = int(standbys) if standbys else None
+    def value_of(query: str) -> str:
+        return next(iter(row_of(query)), "")
+
+    number, standbys, other_receivers = row_of(_RECEIVERS) or ("", "", "")
+    followers = int(number) if number else None
+    # A service that we do not recognize may replicate synchronously without a visible standby.
+    quorum = _effective_k(names, level) if followers else None
+    manager = value_of(_MANAGER)
+    if untested_manager(manager):  # to see nothing proves nothing there
+        quorum, followers = quorum or None, followers or None
     return Revealed(
         cluster_id=value_of(_CLUSTER_ID),
-        manager=value_of(_MANAGER),
-        # A managed service may replicate synchronously without a visible standby.
-        quorum=quorum_of(names) * waits if followers else None,
+        manager=manager,
+        quorum=quorum,
         followers=followers,
+        settings={
+            STANDBY_NAMES: names,
+            "source": value_of(_SOURCE),
+            "synchronous_commit": level,
+            "exempt": value_of(_EXEMPT),
+            "standbys": standbys,
+            "other_receivers": other_receivers,
+        },
     )
+
+
+def _effective_k(names: str, level: str) -> int:
+    return 0 if level in WITHOUT_WAIT else quorum_of(names)

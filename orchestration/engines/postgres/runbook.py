@@ -1,7 +1,17 @@
 """PostgreSQL: synchronous replication by ``synchronous_standby_names``."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 
+from orchestration.engines.postgres import checks
+from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
+from orchestration.engines.postgres.managers import Manager, untested_manager
+from orchestration.engines.postgres.revealed import AUTO_FILE, Reading
+from orchestration.engines.postgres.syntax import (
+    STANDBY_NAMES,
+    SYNCHRONOUS_COMMIT,
+    literal,
+    standby_names,
+)
 from orchestration.engines.runbook import (
     Policy,
     Runbook,
@@ -10,24 +20,19 @@ from orchestration.engines.runbook import (
     if_too_few,
     reach_followers,
 )
-from orchestration.text import series
+from orchestration.text import count, series
 
-STANDBY_NAMES = "synchronous_standby_names"
-SYNCHRONOUS_COMMIT = {"memory": "remote_write", "fsync": "on", "apply": "remote_apply"}
 RELOAD = "SELECT pg_reload_conf();"
 # A standby that restarted and cannot reach a primary reports the start of its last WAL segment as
 # received, which is up to 16 MB less than it has replayed.
 RECEIVED = "GREATEST(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())"
-STANDBY_STATES = "SELECT application_name, state, sync_state FROM pg_stat_replication;"
-OTHER_MANAGERS = (
-    "If Patroni, CloudNativePG or a cloud service manages these servers, configure "
-    "replication there instead."
-)
-CANCELLED_WAIT = (
-    "A commit whose wait for standbys is canceled reports success with a warning, and can be "
-    "lost. Commits of sessions that set `synchronous_commit` to `off` or `local` can also be "
-    "lost."
-)
+_EVERY_RECEIVER = ("*",)
+_PRINT_UNDO = """\
+SELECT coalesce(
+  (SELECT format('ALTER SYSTEM SET %s = %L;', name, setting) FROM pg_file_settings
+    WHERE name = changed AND sourcefile LIKE '%postgresql.auto.conf' ORDER BY seqno DESC LIMIT 1),
+  format('ALTER SYSTEM RESET %s;', changed)) AS undo
+FROM unnest(ARRAY['synchronous_standby_names', 'synchronous_commit']) AS changed;"""
 
 
 def parameters(policy: Policy, server: str = "") -> dict[str, str]:
@@ -37,91 +42,187 @@ def parameters(policy: Policy, server: str = "") -> dict[str, str]:
     return {STANDBY_NAMES: value, "synchronous_commit": SYNCHRONOUS_COMMIT[policy.ack]}
 
 
-def standby_names(method: str, k: int, names: Iterable[str]) -> str:
-    """Return 'ANY 1 ("db-2", "db-3")'; unquoted, a name with a hyphen is a syntax error."""
-    quoted = ('"' + name.replace('"', '""') + '"' for name in dict.fromkeys(names))
-    return f"{method} {k} ({', '.join(quoted)})" if k else ""
-
-
-def literal(text: str) -> str:
-    """Return a text as an SQL literal; ALTER SYSTEM takes no parameters.
-
-    Only in E'...' does a backslash mean the same whatever ``standard_conforming_strings`` is.
-    """
-    quoted = "'" + text.replace("'", "''") + "'"
-    return "E" + quoted.replace("\\", "\\\\") if "\\" in text else quoted
-
-
 def runbook(policy: Policy) -> Runbook:
-    is_first = policy.setting("synchronous_standbys") == "FIRST"
-    state = "sync" if is_first else "quorum"
-    too_few = f"{if_too_few(policy)}, commits block until a standby returns."
-    if is_first:
-        too_few += (
-            " With `FIRST`, commits also block if a synchronous standby goes silent without "
-            "closing its connection, until `wal_sender_timeout` expires (60 s by default)."
-        )
-    expected = f"At least {policy.k} of the rows must have `sync_state` = `{state}`."
+    change = Change(policy, [Reading.of(revealed) for revealed in policy.readings])
+    for revealed in reversed(policy.readings):
+        if manager := untested_manager(revealed.manager):
+            return _under_manager(change, manager)
+    unblock = Step(
+        "Run this on the primary as a superuser. Waiting commits complete, and commits are "
+        "unprotected until you restore the value that it prints.",
+        f"SHOW {STANDBY_NAMES};\n" + _alter_system({STANDBY_NAMES: ""}),
+        "sql",
+    )
     return Runbook(
-        configuration=(Step(OTHER_MANAGERS), *_names_to_replace(policy), *_configuration(policy)),
-        verification=(
-            Step(
-                "On the primary, list the standbys. "
-                + (expected if policy.k else "Every row must have `sync_state` = `async`."),
-                STANDBY_STATES,
-                "sql",
-            ),
+        title=change.title,
+        now=change.describe_now(),
+        configuration=() if change.is_in_force else tuple(_configuration(change)),
+        verification=checks.verification(policy, policy.candidates),
+        rollback=_rollback(change),
+        emergency=(unblock,) if policy.k else (),
+        after_failover=_after_failover(change),
+        too_few=_too_few(change),
+        loss_causes=(
+            "The promoted standby may not have been the one with the most WAL, or a new primary "
+            f"may not have had `{STANDBY_NAMES}`."
         ),
-        conditions=(CANCELLED_WAIT,),
-        too_few=too_few,
+        cautions=(*change.cautions(), *change.unlisted_cautions()),
+        conditions=(CANCELED_WAIT,),
         failover=_failover(policy),
-        rollback=(
-            Step(
-                (
-                    "On every server, return to the values in `postgresql.conf`. If you had "
-                    "previously changed either setting with `ALTER SYSTEM`, set it to that value "
-                    "instead."
-                ),
-                "\n".join(
-                    [*(f"ALTER SYSTEM RESET {name};" for name in parameters(policy)), RELOAD]
-                ),
-                "sql",
-            ),
-        ),
         untested=("failovers with the standbys restricted by zone",) if policy.wait.among else (),
     )
 
 
-def _names_to_replace(policy: Policy) -> list[Step]:
-    if not policy.k:
-        return []
-    if policy.has_real_names:
-        return [
-            Step(
-                "The names are those of the standbys that the sweep measured. Add the name that "
-                "the primary will have as a standby, so that it counts after a failover."
-            )
-        ]
-    return [
-        Step(
+def _under_manager(change: Change, manager: Manager) -> Runbook:
+    """Name the manager's own setting, and claim nothing about its behavior."""
+    policy, title = change.policy, change.title
+    caution = f"{manager.title} manages replication, and Quorumeter has not been tested with it."
+    verification = checks.verification(policy, policy.k)
+    if manager.is_service:
+        title, verification = f"Check {manager.setting} in {manager.title}", ()
+        caution += " Its failover standby may be hidden, so the visible ones may not show its cost."
+    configure = Step(
+        f"Save the current value of {manager.setting}, and then change it as the manual of "
+        f"{manager.title} describes."
+    )
+    restore = Step(f"Restore the saved value of {manager.setting}.")
+    return Runbook(
+        title=title,
+        now=change.describe_now(),
+        configuration=() if change.is_in_force else (configure,),
+        verification=verification,
+        rollback=(restore,) if change.has_undo else (),
+        cautions=(caution, *change.cautions()),
+        conditions=(CANCELED_WAIT,),
+    )
+
+
+def _too_few(change: Change) -> str:
+    condition = if_too_few(change.policy)
+    if change.unlisted:
+        condition = f"If too few of the standbys in `{STANDBY_NAMES}` are reachable"
+    sentences = [f"{condition}, commits block until a standby returns.", BLOCKED_POOL]
+    is_first = change.policy.setting("synchronous_standbys") == "FIRST"
+    if change.now.is_by_priority if change.is_in_force else is_first:
+        sentences.append("One frozen synchronous standby blocks them until `wal_sender_timeout`.")
+    return " ".join(sentences)
+
+
+def _k_after_failover(policy: Policy) -> int:
+    """The largest k at which a promoted standby can commit before the old primary is back."""
+    return min(policy.k, max(policy.followers - 1, 0))
+
+
+def _after_failover(change: Change) -> str:
+    policy = change.policy
+    if not policy.k or policy.zones:
+        return ""
+    unread = f"The new primary uses its own `{STANDBY_NAMES}`, so check it on each standby."
+    remaining = _k_after_failover(policy)
+    if remaining == policy.k:
+        if change.is_in_force:
+            return unread
+        return f"Commits block until the new primary has {count(policy.k, 'standby')}."
+    shortage = f"With {count(policy.followers, 'direct standby')}, too few may remain."
+    weaker = f"continue at k={remaining}" if remaining else "continue unprotected"
+    if change.is_in_force:
+        return f"{shortage} Commits block or {weaker}, unless you add a standby. {unread}"
+    return (
+        f"{shortage} Commits {weaker} until you repeat the change. To block them instead, give "
+        "every server the primary's setting. To avoid both, add a standby."
+    )
+
+
+def _names(change: Change) -> tuple[str, ...]:
+    """Prefer the wildcard, because we cannot know under which name the primary will rejoin."""
+    policy = change.policy
+    seen = [name for reading in change.readings for name in reading.standbys]
+    if not seen or policy.zones:
+        return policy.names
+    if not policy.left_out and not any(reading.other_receivers for reading in change.readings):
+        return _EVERY_RECEIVER
+    return tuple(name for name in dict.fromkeys(seen) if name not in policy.left_out)
+
+
+def _configuration(change: Change) -> Iterator[Step]:
+    policy, names = change.policy, _names(change)
+    yield Step(
+        "As a superuser, run this on every server, and save the statements that it prints.",
+        _PRINT_UNDO,
+        "sql",
+    )
+    if policy.k:
+        yield Step(_about_names(change))
+    if policy.zones:
+        yield from _by_zone(policy)
+        return
+
+    def set_k(k: int) -> str:
+        settings = {STANDBY_NAMES: standby_names(policy.setting("synchronous_standbys"), k, names)}
+        if change.sets_level:
+            settings["synchronous_commit"] = SYNCHRONOUS_COMMIT[policy.ack]
+        return _alter_system(settings)
+
+    if policy.k and _are_names_real(change):
+        yield checks.precondition(policy, names)
+    remaining = _k_after_failover(policy)
+    if remaining == policy.k:
+        text = "Run this on the primary and on every standby. No restart is needed."
+        yield Step(text, set_k(policy.k), "sql")
+    else:
+        yield Step("Run this on the primary only. No restart is needed.", set_k(policy.k), "sql")
+        text = (
+            "Run this on every standby, also on a rebuilt one, so that it can commit if promoted."
+        )
+        yield Step(text, set_k(remaining), "sql")
+
+
+def _are_names_real(change: Change) -> bool:
+    is_seen = any(reading.standbys for reading in change.readings)
+    return not change.policy.zones and (is_seen or change.policy.has_real_names)
+
+
+def _about_names(change: Change) -> str:
+    if not _are_names_real(change):
+        return (
             "Replace each name in double quotes with the `application_name` in that server's "
             "`primary_conninfo`, and keep the quotes. If no standby matches, every commit blocks."
         )
-    ]
+    if _names(change) == _EVERY_RECEIVER:
+        return (
+            "The name `*` matches every WAL receiver, including a former primary. Before you add "
+            "one that is not a standby, such as `pg_receivewal`, list the servers by name instead."
+        )
+    return (
+        "The names are those of the standbys in the runs. Add the name that the primary will "
+        "have as a standby, so that it counts after a failover."
+    )
 
 
-def _configuration(policy: Policy) -> list[Step]:
+def _by_zone(policy: Policy) -> list[Step]:
     """Return one step for each group of servers that have the same settings."""
     servers_by_code: dict[str, list[str]] = {}
-    for server in policy.zones or [""]:
+    for server in policy.zones:
         servers_by_code.setdefault(_alter_system(parameters(policy, server)), []).append(server)
-    if len(servers_by_code) == 1:
-        text = "Run this on the primary and on every standby. No restart is needed."
-        return [Step(text, next(iter(servers_by_code)), "sql")]
     return [
         Step(f"Run this on {series(map('`{}`'.format, servers))}.", code, "sql", (*servers,))
         for code, servers in servers_by_code.items()
     ]
+
+
+def _rollback(change: Change) -> tuple[Step, ...]:
+    if not change.has_undo:
+        return ()
+    saved = "On every server, run the statements that you saved there before the change"
+    before = change.before
+    # A role's level need not be the server's, so only the saved statements can restore that.
+    if before.standby_names is None or change.sets_level:
+        return (Step(f"{saved}, and then this one.", RELOAD, "sql"),)
+    if before.source in {AUTO_FILE, "configuration file"}:  # the latter may be any file
+        code = _alter_system({STANDBY_NAMES: before.standby_names})
+    else:
+        code = f"ALTER SYSTEM RESET {STANDBY_NAMES};\n{RELOAD}"
+    return (Step(f"{saved}, and reload. This restores what the primary had:", code, "sql"),)
 
 
 def _alter_system(settings: Mapping[str, str]) -> str:
@@ -131,7 +232,7 @@ def _alter_system(settings: Mapping[str, str]) -> str:
 
 def _failover(policy: Policy) -> tuple[Step, ...]:
     conninfo = "host=NEW_HOST port=NEW_PORT user=REPLICATION_USER application_name=STANDBY_NAME"
-    steps = (
+    return (
         fence_old_leader(policy),
         Step(
             f"{reach_followers(policy)} On each reachable standby, repeat this query until its "
@@ -149,13 +250,3 @@ def _failover(policy: Policy) -> tuple[Step, ...]:
             "sql",
         ),
     )
-    unblock = Step(
-        (
-            "If too few of the listed standbys are left, commits on the new primary block until "
-            "you add one. To accept commits without a standby in the meantime, run this on the "
-            "new primary. Apply the configuration again once the standbys are back."
-        ),
-        _alter_system({STANDBY_NAMES: ""}),
-        "sql",
-    )
-    return (*steps, unblock) if policy.k else steps

@@ -23,10 +23,12 @@ SELECT
     WHERE database = current_database() AND plugin <> 'pgoutput');
 BEGIN; ROLLBACK
 """
+# No view lists the backups of pg_backup_start(), but their sessions stay open until they end.
 _BACKUP: Final = """/*NO LOAD BALANCE*/
 SELECT min(pid)::text FROM pg_stat_activity
 WHERE application_name = 'pg_dump' AND datname = current_database()
   OR pid IN (SELECT pid FROM pg_stat_replication WHERE state = 'backup')
+  OR query ~* '^[[:space:]]*SELECT[^'']*pg_(backup_start|start_backup) *[(]'
 """
 
 

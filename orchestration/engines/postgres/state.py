@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres.queries import listed_names, quorum_of
-from orchestration.engines.postgres.runbook import SYNCHRONOUS_COMMIT, literal
+from orchestration.engines.postgres.managers import untested_manager
+from orchestration.engines.postgres.syntax import (
+    SYNCHRONOUS_COMMIT,
+    WITHOUT_WAIT,
+    is_by_priority,
+    listed_names,
+    literal,
+    quorum_of,
+)
 from orchestration.engines.revealed import Revealed
 from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-# PostgreSQL accepts all of these for a role or database, and stores them as they were typed.
-WITHOUT_WAIT = ("off", "local", "false", "no", "0")
 
 
 class StandbyState(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,8 +63,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_by_priority(self) -> bool:
-        is_any = re.match(r"\s*ANY\s+\d", self.synchronous_standby_names, re.IGNORECASE)
-        return bool(self.k) and not is_any
+        return is_by_priority(self.synchronous_standby_names)
 
     @property
     def missing(self) -> list[str]:
@@ -177,7 +179,11 @@ def _survival(state: State) -> Iterator[str]:
             )
         return
     if not state.waits:
-        yield "Commits wait for no standby, so a failover can lose acknowledged commits."
+        manager = untested_manager(state.revealed.manager)
+        if manager and manager.is_service:
+            yield f"Commits wait for no visible standby. {manager.title} may have a hidden one."
+        else:
+            yield "Commits wait for no standby, so a failover can lose acknowledged commits."
         return
     guaranteed = state.quorum_setting.guarantees
     if copies := guaranteed.failures_without_loss:

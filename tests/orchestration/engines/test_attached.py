@@ -25,8 +25,7 @@ from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.mariadb import number_of
 from orchestration.engines.mysql.mysql import count_of
 from orchestration.engines.postgres.local import PostgresCluster
-from orchestration.engines.postgres.queries import quorum_of
-from orchestration.engines.postgres.runbook import literal
+from orchestration.engines.postgres.syntax import literal, quorum_of
 from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey.client import ask

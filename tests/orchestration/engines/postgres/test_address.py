@@ -121,3 +121,18 @@ def test_reads_from_existing_standbys_require_their_addresses():
     POSTGRES.check_reads(spec, "leader")
     with pytest.raises(UsageError, match="Pass each one with --follower"):
         POSTGRES.check_reads(spec, "followers")
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "postgres://monitor@db2:5433,db1/shop?sslmode=require",
+        "postgresql:///?host=db1,db2&port=5432,5433&dbname=shop",
+        "host=db1,db2 port=5432,5433 dbname=shop user=app",
+        "jdbc:postgresql://db1:5432,db2:5433/shop?targetServerType=primary",
+        "postgresql+psycopg://app@/shop?host=db1:5432&host=db2:5433",
+    ],
+)
+def test_every_form_of_an_address_selects_the_same_cluster(address):
+    url = POSTGRES.parse_address(address, "--attach")
+    assert POSTGRES.cluster_address(url) == "db1:5432,db2:5433/shop"

@@ -85,6 +85,13 @@ class SqlOnPostgres(StockSql):
         options = ("--no-psqlrc", "-qAt", "--field-separator=\t", "--set=ON_ERROR_STOP=1")
         return run_client([self.psql, *options, self.url(index)], script, PGPASSWORD=SECRET)
 
+    def error_of(self, index, script):
+        try:
+            self.sql(index, script)
+        except AssertionError as error:
+            return str(error)
+        return ""
+
 
 class StockPostgres(SqlOnPostgres, PostgresCluster):
     @property

@@ -5,8 +5,7 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.engines.postgres.queries import listed_names, quorum_of
-from orchestration.engines.postgres.runbook import standby_names
+from orchestration.engines.postgres.syntax import listed_names, quorum_of, standby_names
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST, blocked
@@ -14,11 +13,8 @@ from tests.orchestration.engines.runbooks.stock import HOST, blocked
 SETTINGS = "SHOW synchronous_standby_names; SHOW synchronous_commit;"
 
 
-def synchronous(servers, index, memo):
-    """The names of the standbys that the verification shows as the memo expects them."""
-    ((instruction, query),) = memo.pastes("Verify")
-    expected = re.search(r"`sync_state` = `(\w+)`", instruction)[1]
-    return {name for name, _, state in servers.sql(index, query) if state == expected}
+def is_verified(servers, memo):
+    return not servers.error_of(0, "\n".join(memo.code("Verify")))
 
 
 def position(servers, index, query):
@@ -34,16 +30,19 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
     servers = start_stock("postgres")
     memo = memo_for("postgres", names=("db-2", "db-3"))
     original = servers.sql(0, SETTINGS)
-    (configuration,) = memo.code("Change")
+    save, precondition, configuration = memo.code("Change")
+    saved = "".join(statement for (statement,) in servers.sql(2, save))
+    servers.sql(0, precondition)
+    assert not is_verified(servers, memo)
     for index in range(3):
         servers.sql(index, configuration)
         servers.reboot(index)
-    wait_until(lambda: synchronous(servers, 0, memo) == {"db-2", "db-3"}, "both standbys count")
+    wait_until(lambda: is_verified(servers, memo), "both standbys count")
 
-    assert "continue with up to 1 of the 2 standbys down" in memo["Downtime (RTO)"]
     assert "commits block until a standby returns" in memo.results["New risk"]
     servers.crash(1)
     servers.write(0, "one down")
+    assert not is_verified(servers, memo)
     servers.crash(2)
     with blocked(servers.write, 0, "two down"):
         servers.boot(2)
@@ -54,7 +53,8 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
     servers.crash(0)
     servers.reboot(2)
     servers.boot(1)
-    compare, promote, repoint, unblock = memo.code("Failover")
+    compare, promote, repoint = memo.code("Failover")
+    (unblock,) = memo.code("If writes block")
     assert "Both standbys must be reachable" in memo["Failover"]
     new = max((1, 2), key=lambda index: position(servers, index, compare))
     assert new == 2
@@ -73,7 +73,7 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
     wait_until(lambda: servers.sql(new, SETTINGS) != original, "the configuration is back")
     (rollback,) = memo.code("Undo")
     with blocked(servers.write, new, "after the rollback"):
-        servers.sql(new, rollback)
+        servers.sql(new, saved + rollback)
     assert servers.sql(new, SETTINGS) == original
 
 
@@ -81,13 +81,13 @@ def test_memo_with_zones_keeps_every_commit_when_the_primarys_zone_fails(start_s
     servers = start_stock("postgres")
     memo = memo_for("postgres", zones="ab")
     indexes = {"primary": 0, "standby1": 1, "standby2": 2}
-    for instruction, code in memo.pastes("Change"):
+    for instruction, code in memo.pastes("Change")[1:]:
         assert code.count("synchronous_standby_names") == 1
         renamed = re.sub(r'"(\w+)"', lambda name: f'"{servers.name_of(indexes[name[1]])}"', code)
         for name in re.findall(r"`(\w+)`", instruction):
             servers.sql(indexes[name], renamed)
             servers.reboot(indexes[name])
-    wait_until(lambda: synchronous(servers, 0, memo) == {"db-3"}, "the other zone counts")
+    wait_until(lambda: is_verified(servers, memo), "the other zone counts")
 
     assert "If zone a or b fails, too few nodes remain" in memo.results["New risk"]
     servers.crash(2)
@@ -96,7 +96,8 @@ def test_memo_with_zones_keeps_every_commit_when_the_primarys_zone_fails(start_s
 
     servers.crash(0)
     servers.crash(1)
-    _, promote, _, unblock = memo.code("Failover")
+    _, promote, _ = memo.code("Failover")
+    (unblock,) = memo.code("If writes block")
     servers.sql(2, promote)
     with blocked(servers.write, 2, "later"):
         servers.sql(2, unblock)
@@ -105,8 +106,9 @@ def test_memo_with_zones_keeps_every_commit_when_the_primarys_zone_fails(start_s
 
 def test_any_name_is_quoted_so_that_the_server_accepts_it(start_stock):
     servers = start_stock("postgres", followers=0)
-    names = ["15/main", "db2.example", "it's", 'a "b"', "first", "x\\y"]
-    (configuration,) = memo_for("postgres", followers=6, names=names).code("Change")
+    names = ["15/main", "db2.example", "it's $$", 'a "b"', "first", "x\\y"]
+    _, precondition, configuration = memo_for("postgres", followers=6, names=names).code("Change")
+    assert "Only 0 of 6 standbys" in servers.error_of(0, precondition)
     servers.sql(0, configuration)
     servers.reboot(0)
     assert listed_names(servers.sql(0, SETTINGS)[0][0]) == names

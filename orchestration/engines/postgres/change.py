@@ -1,0 +1,133 @@
+"""Compares a policy with what a PostgreSQL primary revealed, whatever manages it; pure."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from orchestration.engines.postgres.revealed import Reading
+from orchestration.engines.postgres.syntax import (
+    STANDBY_NAMES,
+    WITHOUT_WAIT,
+    is_listed,
+    literal,
+    sufficient_levels,
+)
+from orchestration.engines.runbook import Policy, replication_of
+from orchestration.text import count, series
+
+BLOCKED_POOL = "Blocked commits fill the application's pool, which stops its reads too."
+CANCELED_WAIT = (
+    "`statement_timeout` does not end a commit's wait for standbys. A commit whose wait is "
+    "canceled reports success with a warning, and can be lost. Commits of sessions that set "
+    "`synchronous_commit` to `off` or `local` can also be lost."
+)
+
+
+@dataclass(frozen=True)
+class Change:
+    """The way from the last of the readings to the policy."""
+
+    policy: Policy
+    readings: Sequence[Reading]
+
+    @property
+    def now(self) -> Reading:
+        return self.readings[-1] if self.readings else Reading()
+
+    @property
+    def before(self) -> Reading:
+        """The newest reading without the policy; an empty one if there is none."""
+        others = [reading for reading in self.readings if not self._has_policy(reading)]
+        return others[-1] if others else Reading()
+
+    @property
+    def is_in_force(self) -> bool:
+        return self._has_policy(self.now)
+
+    @property
+    def has_undo(self) -> bool:
+        return not self.is_in_force or not all(map(self._has_policy, self.readings))
+
+    @property
+    def sets_level(self) -> bool:
+        """Whether it includes ``synchronous_commit``. A level that suffices is left alone."""
+        return self.policy.k > 0 and self.before.level not in sufficient_levels(self.policy.ack)
+
+    @property
+    def unlisted(self) -> list[str]:
+        """The standbys that the policy counts, but that the setting to be kept leaves out."""
+        if not (self.is_in_force and self.policy.k):
+            return []
+        return [
+            name
+            for name in self.now.standbys
+            if name not in self.policy.left_out and not self._is_listed(name)
+        ]
+
+    @property
+    def title(self) -> str:
+        if self.unlisted:
+            return f"Keep synchronous replication to {count(self.policy.k, 'standby')}"
+        return f"{'Keep' if self.is_in_force else 'Use'} {replication_of(self.policy)}"
+
+    def describe_now(self) -> str:
+        now = self.now
+        if now.k is None:
+            return ""
+        waits = f"Commits wait for {count(now.k, 'standby') if now.k else 'no standby'}"
+        if now.standby_names is None:
+            return f"{waits}."
+        settings = [f"{STANDBY_NAMES} = {literal(now.standby_names)}"]
+        if now.level != "on":
+            settings.append(f"synchronous_commit = {now.level}")
+        return f"{waits}: {series(map(_code, settings))}."
+
+    def cautions(self) -> Iterator[str]:
+        now = self.now
+        if not self.policy.k:
+            return
+        if now.exempt:
+            yield (
+                f"`synchronous_commit` is off or local for {_code(now.exempt)}. Those commits are "
+                "unprotected at any k."
+            )
+        elif now.level in WITHOUT_WAIT:
+            yield (
+                f"`synchronous_commit` is `{now.level}`. No k takes effect until that is changed "
+                "on every server, and in any connection that sets it."
+            )
+        if now.source == "command line":
+            yield f"`{STANDBY_NAMES}` is set on the command line, which overrides these steps."
+        others = [name for name in now.other_receivers if self._is_listed(name)]
+        if self.is_in_force and others:
+            yield (
+                f"{series(map(_code, others))} can acknowledge commits, but cannot be promoted. "
+                f"List only standbys in `{STANDBY_NAMES}`."
+            )
+        if self.is_in_force and now.is_by_priority and self._assumes_fastest():
+            yield "Commits wait for particular standbys, which can cost more than the fastest ones."
+
+    def unlisted_cautions(self) -> Iterator[str]:
+        if self.unlisted:
+            yield (
+                f"`{STANDBY_NAMES}` leaves out {series(map(_code, self.unlisted))}, so commits can "
+                "be slower and block sooner than this memo says, and a failover to an unlisted "
+                "standby can lose them."
+            )
+
+    def _assumes_fastest(self) -> bool:
+        return not self.policy.is_by_priority and self.policy.followers > self.policy.k
+
+    def _is_listed(self, name: str) -> bool:
+        return is_listed(name, self.now.standby_names or "")
+
+    def _has_policy(self, reading: Reading) -> bool:
+        if reading.k != self.policy.k:
+            return False
+        if not reading.k or not reading.level:
+            return True
+        return reading.level in sufficient_levels(self.policy.ack)
+
+
+def _code(text: str) -> str:
+    """Return a server's text as a code span, which no character in it can end."""
+    return "`" + " ".join(text.replace("`", "'").split()) + "`"

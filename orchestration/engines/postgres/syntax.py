@@ -1,0 +1,59 @@
+"""Reads and writes the values of the two settings that decide what a commit waits for; pure."""
+
+import re
+from collections.abc import Iterable
+
+STANDBY_NAMES = "synchronous_standby_names"
+# From the weakest level to the strongest.
+SYNCHRONOUS_COMMIT = {"memory": "remote_write", "fsync": "on", "apply": "remote_apply"}
+# PostgreSQL accepts all of these for a role or database, and stores them as they were typed.
+WITHOUT_WAIT = ("off", "local", "false", "no", "0")
+_STANDBY_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
+
+
+def sufficient_levels(ack: str) -> list[str]:
+    """Return the values of ``synchronous_commit`` that guarantee at least as much as this ack."""
+    levels = list(SYNCHRONOUS_COMMIT.values())
+    return levels[levels.index(SYNCHRONOUS_COMMIT[ack]) :]
+
+
+def standby_names(method: str, k: int, names: Iterable[str]) -> str:
+    """Return 'ANY 1 ("db-2", "db-3")'; unquoted, a name with a hyphen is a syntax error."""
+    quoted = ('"' + name.replace('"', '""') + '"' for name in dict.fromkeys(names))
+    return f"{method} {k} ({', '.join(quoted)})" if k else ""
+
+
+def literal(text: str) -> str:
+    """Return a text as an SQL literal; ALTER SYSTEM takes no parameters.
+
+    Only in E'...' does a backslash mean the same whatever ``standard_conforming_strings`` is.
+    """
+    quoted = "'" + text.replace("'", "''") + "'"
+    return "E" + quoted.replace("\\", "\\\\") if "\\" in text else quoted
+
+
+def quorum_of(setting: str) -> int:
+    """The k of "ANY 2 (a, b)", "FIRST 1 (a)", "2 (a, b)" or "a, b"."""
+    if not setting.strip():
+        return 0
+    match = re.match(r"\s*(?:ANY|FIRST)?\s*(\d+)\s*\(", setting, re.IGNORECASE)
+    return int(match[1]) if match else 1
+
+
+def listed_names(setting: str) -> list[str]:
+    """Return the names in 'ANY 1 ("db-2", db3)' or in 'db2, db3'."""
+    inside = re.fullmatch(
+        r"\s*(?:ANY|FIRST)?\s*\d+\s*\((.*)\)\s*", setting, re.IGNORECASE | re.DOTALL
+    )
+    matches = _STANDBY_NAME.findall(inside[1] if inside else setting)
+    return [bare or quoted.replace('""', '"') for quoted, bare in matches]
+
+
+def is_by_priority(setting: str) -> bool:
+    """Whether commits wait for particular standbys, and not for the fastest."""
+    return quorum_of(setting) > 0 and not re.match(r"\s*ANY\s+\d", setting, re.IGNORECASE)
+
+
+def is_listed(name: str, setting: str) -> bool:
+    """PostgreSQL ignores case in these names, and reads even a quoted "*" as a wildcard."""
+    return any(listed.lower() in {"*", name.lower()} for listed in listed_names(setting))

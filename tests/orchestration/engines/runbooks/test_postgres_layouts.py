@@ -1,0 +1,236 @@
+"""PostgreSQL's runbook, made from what a drill's probe reads on servers in unusual states."""
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+
+import psycopg
+import pytest
+
+from orchestration.engines import faults
+from orchestration.engines.postgres import POSTGRES
+from orchestration.engines.postgres.probe import PostgresProbe
+from orchestration.engines.runbook import Policy, runbook_of
+from tests.cluster.nodes import wait_until
+from tests.orchestration.engines.runbooks.stock import INSERT, SECRET, blocked, stock_servers
+
+NAMES = "synchronous_standby_names"
+
+
+@pytest.fixture(scope="module")
+def running(require_server, tmp_path_factory):
+    require_server("postgres")
+    with stock_servers("postgres", tmp_path_factory.mktemp("layouts")) as servers:
+        yield servers
+
+
+@pytest.fixture
+def servers(running):
+    add_application(running)
+    streaming = "SELECT 1 FROM pg_stat_replication WHERE replay_lsn IS NOT NULL;"
+    wait_until(lambda: len(running.sql(0, streaming)) == 2, "both standbys")
+    yield running
+    running.sql(0, "ALTER SYSTEM RESET ALL; SELECT pg_reload_conf(); DROP ROLE app;")
+
+
+def add_application(servers):
+    servers.sql(0, f"CREATE ROLE app LOGIN PASSWORD '{SECRET}';")
+
+
+def application_url(servers):
+    return servers.url(0).replace("quorumeter@", "app@")
+
+
+def session_at(url):
+    return closing(PostgresProbe(url, SECRET, "probed").connect(for_writes=True))
+
+
+def described(servers):
+    with session_at(application_url(servers)) as session:
+        return session.describe()
+
+
+def runbook_for(servers, *earlier, k=1):
+    now = described(servers).revealed
+    return runbook_of(
+        Policy(
+            engine=POSTGRES,
+            k=k,
+            followers=now.followers,
+            ack="fsync",
+            is_existing=True,
+            readings=(*earlier, now),
+        )
+    )
+
+
+def code_of(steps):
+    return "\n".join(step.code for step in steps)
+
+
+def configure(servers, name, value):
+    servers.sql(0, f"ALTER SYSTEM SET {name} = '{value}'; SELECT pg_reload_conf();")
+    wait_for_setting(servers, name, value)
+
+
+def wait_for_setting(servers, name, value):
+    query = f"SELECT current_setting('{name}', true);"
+    wait_until(lambda: servers.sql(0, query) == [[value]], f"{name} = {value}")
+
+
+def verification_error(servers, runbook):
+    as_application, as_monitor = runbook.verification
+    login = f"\\connect {application_url(servers)}\n"
+    return servers.error_of(0, login + as_application.code) + servers.error_of(0, as_monitor.code)
+
+
+def apply(servers, runbook):
+    servers.sql(0, code_of(runbook.configuration))
+    wait_until(lambda: not verification_error(servers, runbook), "Verify to pass")
+
+
+@contextmanager
+def frozen(servers, *indexes):
+    try:
+        for index in indexes:
+            faults.begin("pause", servers, servers.nodes[index])
+        yield
+    finally:
+        for index in indexes:
+            faults.end("pause", servers, servers.nodes[index])
+
+
+def test_undo_restores_the_owners_value_and_a_stronger_level_stays(servers):
+    own = 'FIRST 2 ("db-2", "db-3")'
+    configure(servers, NAMES, own)
+    configure(servers, "synchronous_commit", "remote_apply")
+    before, first = described(servers).revealed, runbook_for(servers)
+    assert own in first.now
+    assert [f"ALTER SYSTEM SET {NAMES} = '{own}';"] in servers.sql(0, first.configuration[0].code)
+    assert "has k=2" in verification_error(servers, first)
+    apply(servers, first)
+    assert servers.sql(0, "SHOW synchronous_commit;") == [["remote_apply"]]
+
+    second = runbook_for(servers, before)
+    assert second.title.startswith("Keep")
+    assert second.configuration == second.cautions == runbook_for(servers).rollback == ()
+    servers.sql(0, code_of(second.rollback))
+    wait_for_setting(servers, NAMES, own)
+
+
+def test_verify_fails_while_the_applications_role_does_not_wait(servers):
+    configure(servers, "synchronous_commit", "local")
+    runbook = runbook_for(servers)
+    assert "`local`" in runbook.cautions[0]
+    apply(servers, runbook)
+    servers.sql(0, "ALTER ROLE app SET synchronous_commit = off;")
+    assert "synchronous_commit = off (source: user)" in verification_error(servers, runbook)
+    assert "role app" in runbook_for(servers).cautions[0]
+
+
+def test_change_to_k0_is_verified(servers):
+    configure(servers, NAMES, "*")
+    runbook = runbook_for(servers, k=0)
+    assert servers.error_of(0, code_of(runbook.verification))
+    servers.sql(0, code_of(runbook.configuration))
+    wait_until(lambda: not servers.error_of(0, code_of(runbook.verification)), "k=0")
+
+
+def test_unlisted_standby_is_named_and_fails_verify(servers):
+    configure(servers, NAMES, 'ANY 1 ("DB-2")')
+    runbook = runbook_for(servers)
+    assert runbook.title == "Keep synchronous replication to 1 standby"
+    assert "leaves out `db-3`" in runbook.cautions[0]
+    wait_until(lambda: "Only 1 of 2" in verification_error(servers, runbook), "the error")
+
+
+def test_with_first_a_frozen_standby_blocks_until_its_sender_times_out(servers):
+    configure(servers, NAMES, 'FIRST 1 ("db-2", "db-3")')
+    assert "`wal_sender_timeout`" in runbook_for(servers).too_few
+    with frozen(servers, 1), blocked(servers.write, 0, "first"):
+        configure(servers, "wal_sender_timeout", "2s")
+
+
+def test_wal_archiver_never_counts(servers, tmp_path):
+    command = [servers._program("pg_receivewal"), "--synchronous", "-d", servers.url(0)]
+    with subprocess.Popen([*command, "-D", tmp_path], env={"PGPASSWORD": SECRET}) as archiver:
+        try:
+            wait_until(lambda: described(servers).revealed.settings["other_receivers"], "it")
+            runbook = runbook_for(servers)
+            apply(servers, runbook)
+            wait_for_setting(servers, NAMES, 'ANY 1 ("db-2", "db-3")')
+            configure(servers, NAMES, "ANY 1 (*)")
+            wait_until(lambda: "pg_receivewal" in verification_error(servers, runbook), "an error")
+            assert "`pg_receivewal` can acknowledge" in runbook_for(servers).cautions[0]
+        finally:
+            archiver.kill()
+
+
+def test_blocked_commits_outlast_their_timeout_and_stop_a_pools_reads(servers):
+    runbook = runbook_for(servers)
+    apply(servers, runbook)
+    with ThreadPoolExecutor(2) as pool, frozen(servers, 1, 2):
+        for key in "ab":
+            pool.submit(servers.sql, 0, "SET statement_timeout = '1s';" + INSERT.format(key))
+        waiting = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep';"
+        wait_until(lambda: len(servers.sql(0, waiting)) == 2, "blocked commits")
+        with blocked(pool.submit(servers.sql, 0, "SELECT 1;").result):
+            servers.sql(0, code_of(runbook.emergency))
+
+
+def test_with_one_standby_commits_continue_after_a_failover(start_stock):
+    servers = start_stock("postgres", followers=1)
+    add_application(servers)
+    runbook = runbook_for(servers)
+    *on_primary, on_standby = runbook.configuration
+    servers.sql(0, code_of(on_primary))
+    servers.sql(1, on_standby.code)
+    wait_until(lambda: not verification_error(servers, runbook), "Verify to pass")
+    servers.write(0, "protected")
+    servers.crash(0)
+    servers.sql(1, "SELECT pg_promote();")
+    assert "continue unprotected" in runbook.after_failover
+    servers.write(1, "alone")
+    assert servers.contents(servers.url(1)).keys() == {"protected", "alone"}
+    assert "Only 0 of 1" in servers.error_of(1, code_of(on_primary))
+
+
+def check_untested_manager(servers, setting):
+    server, runbook = described(servers), runbook_for(servers)
+    assert server.replication is server.revealed.quorum is None
+    assert setting in runbook.configuration[0].text
+    assert "ALTER SYSTEM" not in repr(runbook)
+    assert runbook.now == runbook.too_few == code_of(runbook.failover) == ""
+
+
+@pytest.mark.parametrize(
+    ("role", "setting"),
+    [
+        ("rds_superuser", "Multi-AZ"),
+        ("cloudsqlsuperuser", "availabilityType"),
+        ("alloydbsuperuser", "availabilityType"),
+        ("azure_pg_admin", "highAvailability"),
+    ],
+)
+def test_read_replicas_of_a_service_do_not_imply_k0(servers, role, setting):
+    servers.sql(0, f"CREATE ROLE {role};")
+    try:
+        check_untested_manager(servers, setting)
+    finally:
+        servers.sql(0, f"DROP ROLE {role};")
+
+
+def test_cloudnativepg_is_recognized_without_a_connection(servers):
+    servers.sql(0, "ALTER ROLE app SET cnpg.config_sha256 = '3cfa';")
+    check_untested_manager(servers, ".spec.postgresql.synchronous")
+
+
+def test_backup_through_sql_is_refused_while_it_runs(servers):
+    with (
+        psycopg.connect(servers.url(0), password=SECRET, autocommit=True) as backup,
+        session_at(servers.url(0)) as session,
+    ):
+        backup.execute("select lsn::text from pg_catalog.pg_backup_start('nightly', true) as lsn")
+        assert "a backup is running" in session.why_unsafe(0)
+        backup.execute("SELECT pg_backup_stop(false)")
+        assert session.why_unsafe(0) == ""
