@@ -26,7 +26,7 @@ LEAVE_OUT: Final = (
     "other runs."
 )
 _ENDINGS: Final = {
-    Ending.FAILOVER: "",
+    Ending.FAILOVER: " in a failover",
     Ending.SAME_SERVER: " without a failover",
     Ending.SPLIT_BRAIN: " with a split brain",
     Ending.UNFINISHED: " without recovery",
@@ -101,7 +101,9 @@ def downtimes(cluster: ExistingCluster, k: int | None) -> Iterator[str]:
 
 
 def database_downtime(outages: Sequence[Observation]) -> str:
-    """Return "21.3 to 25.0 s", or "21.3 s and at least 110.0 s without recovery"."""
+    """Return "21.3 to 25.0 s", or "21.3 s in a failover and 10.1 s without a failover"."""
+    if {seen.ending for seen in outages} == {Ending.FAILOVER}:
+        return _duration(outages)
     texts = [
         _duration(alike) + suffix
         for ending, suffix in _ENDINGS.items()

@@ -10,8 +10,8 @@ from orchestration.engines.runbook import (
 )
 
 _TOO_FEW_LEFT = (
-    "Too few followers remain until the old leader rejoins. Accept rejected writes until then, "
-    "lower k, or add a follower."
+    "Too few nodes remain for this k until the failed one returns. Accept that, choose a lower k, "
+    "or add a follower."
 )
 _STOP_LEADER = (
     "Stop the old leader if you can reach it. The failover is also safe if you cannot, because a "

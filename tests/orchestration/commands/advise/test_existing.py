@@ -333,7 +333,7 @@ def test_unfinished_outage_is_shown_and_leaves_the_advice_open(reports, answer):
     reports.drill(1, 110, successor="none", is_final=False)
     code, _, memo, _ = answer()
     assert code == 2
-    assert re.search(r"24\.\d s and at least 1(09|10)\.\d s", memo.results["Downtime"])
+    assert re.search(r"24\.\d s in a failover and at least 1(09|10)\.\d s", memo.results["Downtime"])
 
 
 def test_suggested_drill_repeats_the_last_trigger_that_caused_a_failover(reports, answer):
