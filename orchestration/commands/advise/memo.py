@@ -121,7 +121,8 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     if not option.k:
         yield "Any failover can lose acknowledged writes."
         return
-    if not any(seen.is_loss and seen.k == 0 for seen in first.observations):
+    is_shown = any(seen.is_loss and seen.k == 0 for seen in first.observations)
+    if not is_shown and not (cluster and cluster.hides_k):
         yield "Asynchronous replication risks data loss."
     if not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):
         verb = "are copied outside" if home.keeps_writes else "can still be lost with"
@@ -213,8 +214,8 @@ def _guarantees(policy: Policy) -> Iterator[str]:
     others = guarantees(policy.layout, policy.k).failures_without_loss - 1
     with_followers = f" together with {_followers(policy, others)}" if others else ""
     yield (
-        f"Every acknowledged write is on the {leader} and at least {_followers(policy, policy.k)}, "
-        f"so it survives the failure of the {leader}{with_followers}."
+        f"A write that was acknowledged at this k is on the {leader} and at least "
+        f"{_followers(policy, policy.k)}, so it survives the failure of the {leader}{with_followers}."
     )
     if not policy.zones:
         if not policy.is_existing:

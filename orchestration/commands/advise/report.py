@@ -117,8 +117,7 @@ def _missing_sweeps(advice: Advice) -> Iterator[Caution]:
     for name, cluster in advice.existing.items():
         engine = recorded_engine(name)
         measured = [option.k for option in advice.options_of(name) if option.ack]
-        is_hidden = all(reading.quorum is None for reading in cluster.readings)
-        if len(measured) > 1 or (is_hidden and not measured):
+        if len(measured) > 1 or (cluster.hides_k and not measured):
             continue
         remedy = "Run `quorumeter sweep --attach`"
         if engine.attached_acks:

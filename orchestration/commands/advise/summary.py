@@ -97,6 +97,11 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
     readings: list[Revealed]
     observations: list[Observation]
 
+    @property
+    def hides_k(self) -> bool:
+        """Whether it may replicate in a way that the runs could not see."""
+        return all(reading.quorum is None for reading in self.readings)
+
 
 class Option(msgspec.Struct, frozen=True, kw_only=True):
     """One write quorum.

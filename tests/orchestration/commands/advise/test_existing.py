@@ -51,8 +51,11 @@ def reports(tmp_path):
 def answer(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
-    def answer(*arguments):
-        code = run(["advise", "--out", ".", "--json", *arguments])
+    def answer(*arguments, has_page=False):
+        with monkeypatch.context() as patch:
+            if not has_page:  # drawing its chart takes most of the time
+                patch.setattr("orchestration.runner.output.pages", lambda _: {})
+            code = run(["advise", "--out", ".", "--json", *arguments])
         out, err = capsys.readouterr()
         memo = Memo((tmp_path / "advice" / "summary.md").read_text("utf-8"))
         return Answer(code, json.loads(out), memo, {*re.findall(r"Skipped (\w+.\d+)", err)})
@@ -333,7 +336,9 @@ def test_unfinished_outage_is_shown_and_leaves_the_advice_open(reports, answer):
     reports.drill(1, 110, successor="none", is_final=False)
     code, _, memo, _ = answer()
     assert code == 2
-    assert re.search(r"24\.\d s in a failover and at least 1(09|10)\.\d s", memo.results["Downtime"])
+    assert re.search(
+        r"24\.\d s in a failover and at least 1(09|10)\.\d s", memo.results["Downtime"]
+    )
 
 
 def test_suggested_drill_repeats_the_last_trigger_that_caused_a_failover(reports, answer):
@@ -361,14 +366,14 @@ def test_drill_from_before_a_fix_can_be_left_out(reports, answer, tmp_path_facto
 def test_drills_alone_give_a_memo_without_a_cost(reports, answer):
     simulated.write_run(reports.root / "writes" / "01", simulated.sweep([0, 1]))
     reports.drill(0, lost_s=1)
-    code, advice, memo, _ = answer()
+    code, advice, memo, _ = answer(has_page=True)
     assert (code, advice["chosen"], numbers(memo.results["Cost"])) == (2, {"postgres": 1}, [])
     assert [option["added_ms"] for option in advice["options"]] == [None, None]
 
 
 def test_drills_of_a_cluster_that_hides_its_k_give_their_results_and_no_change(reports, answer):
     reports.drill(None, 21, followers=None)
-    code, advice, memo, _ = answer()
+    code, advice, memo, _ = answer(has_page=True)
     assert (code, advice["options"], "Change" in memo.sections) == (2, [], False)
     assert numbers(memo.results["Downtime"]) == pytest.approx([21], abs=0.2)
 

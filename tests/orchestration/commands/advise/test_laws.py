@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -25,8 +25,6 @@ from orchestration.commands.drill.verdict import judge
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
 from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
-
-quick = settings(max_examples=60, deadline=None)
 
 
 class Outage(NamedTuple):
@@ -148,7 +146,6 @@ def lines_of(advice):
     return {result.name: result.value for result in document(advice, "").results}
 
 
-@quick
 @given(st.lists(drills_on("7", "7", ""), max_size=3), limits)
 def test_bad_news_is_on_the_first_screen(stories, require):
     page = document(advice_on(stories, require), "")
@@ -166,7 +163,6 @@ def test_bad_news_is_on_the_first_screen(stories, require):
             assert "recover" in warnings
 
 
-@quick
 @given(own_runs, limits)
 def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
     losing = {0} | {story.k for story in stories if isinstance(story, Chaos) and story.has_lost}
@@ -180,7 +176,6 @@ def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
         assert "can lose data" in decision.headline
 
 
-@quick
 @given(own_drills)
 def test_downtime_has_an_upper_bound_only_after_finished_failovers(stories):
     for option in advice_on(stories).options:
@@ -201,14 +196,12 @@ unrelated_runs = drills_on("8") | st.sampled_from(
 )
 
 
-@quick
 @given(own_runs, st.lists(unrelated_runs, min_size=1, max_size=2), limits)
 def test_runs_of_other_clusters_change_nothing(stories, unrelated, require):
     alone, together = advice_on(stories, require), advice_on(stories + unrelated, require)
     assert msgspec.to_builtins(alone) == msgspec.to_builtins(together)
 
 
-@quick
 @given(own_runs, limits, st.booleans())
 def test_clean_failover_keeps_the_recommendation(stories, require, is_drill):
     before = advice_on(stories, require)
@@ -221,7 +214,6 @@ def test_clean_failover_keeps_the_recommendation(stories, require, is_drill):
             assert decide(after).exit_code <= decide(before).exit_code
 
 
-@quick
 @given(own_drills, st.integers(11, 60))
 def test_downtime_that_meets_a_limit_is_shown_below_it(stories, limit_s):
     advice = advice_on(stories, f"downtime<{limit_s}s")
@@ -235,7 +227,6 @@ def test_downtime_that_meets_a_limit_is_shown_below_it(stories, limit_s):
         assert "at least" not in shown
 
 
-@quick
 @given(st.lists(st.tuples(quorums, st.booleans(), mostly), max_size=4))
 def test_choice_follows_a_simple_model(cases):
     """Any loss rules out its k. After a synchronous loss, only a finished drill supports a k."""
