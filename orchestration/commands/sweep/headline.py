@@ -125,12 +125,13 @@ def _latency(
     if cost.mark:
         return f"In a distorted measurement, {action} took the {metric} {span}"
     effect = latency_effect(main, "mean")
+    opening = action[0].upper() + action[1:]  # `capitalize` would change WAIT to lower case
     if effect == "untested" and not was_run:
-        return f"{action.capitalize()} takes the {metric} {span}"
+        return f"{opening} takes the {metric} {span}"
     return {
-        "higher": f"{action.capitalize()} raises the {metric} {span}",
-        "lower": f"{action.capitalize()} lowers the {metric} {span}",
-        "none": f"{action.capitalize()} has no measurable effect on the {metric} ({after} ms)",
+        "higher": f"{opening} raises the {metric} {span}",
+        "lower": f"{opening} lowers the {metric} {span}",
+        "none": f"{opening} has no measurable effect on the {metric} ({after} ms)",
         "noisy": f"The trials are too noisy to tell how {action} changes the {metric} ({after} ms)",
         "untested": f"In a single trial, {action} took the {metric} {span}",
     }[effect]

@@ -47,8 +47,8 @@ def runbook(policy: Policy) -> Runbook:
         conditions=tuple(_conditions(policy)),
         too_few=(
             f"{if_too_few(policy)}, `{name}` times out after {WAIT_TIMEOUT_MS // 1_000} s and "
-            "reports too few acknowledgments. The write remains on the primary. Waiting writes "
-            "can fill the application's pool and stop its reads too."
+            "reports too few acknowledgments. Waiting writes can fill the application's pool and "
+            "stop its reads too."
         ),
         failover=_failover(policy),
     )
@@ -110,7 +110,8 @@ def _change(policy: Policy) -> Iterator[Step]:
     yield Step(
         "Have the application send this after each write, unless it does already, on the same "
         "connection and outside `MULTI`. The write counts as acknowledged only if the "
-        f"{_result_noun(policy)} is at least {policy.k}.",
+        f"{_result_noun(policy)} is at least {policy.k}. Otherwise, it still remains on the "
+        "primary.",
         f"{_wait(policy, policy.k)} {WAIT_TIMEOUT_MS}",
     )
 
