@@ -40,13 +40,20 @@ count_streaming() {
     awk -F '\t' '$4 == "streaming" { count++ } END { print count + 0 }'
 }
 
+count_synchronous() {
+    awk -F '\t' '$3 ~ /^(Sync|Quorum) Standby$/ { count++ } END { print count + 0 }'
+}
+
 has_new_leader() {
     local name
     name=$(list_members | leaders | cut -f 1) && [[ -n $name && $name != "$member" ]]
 }
 
-are_all_streaming() {
-    (($(list_members | count_streaming) >= standbys))
+# In synchronous mode, Patroni would not promote a standby that merely streams.
+are_all_back() {
+    local now
+    now=$(list_members) &&
+        (($(count_streaming <<<"$now") >= standbys && $(count_synchronous <<<"$now") >= synchronous))
 }
 
 # Waits until the function $1 succeeds, or fails with the message $2. It prints a dot per attempt,
@@ -65,6 +72,7 @@ wait_until() {
 members=$(list_members) || fail "Cannot list the members. Check PATRONICTL_CONFIG_FILE."
 leader=$(leaders <<<"$members")
 standbys=$(count_streaming <<<"$members")
+synchronous=$(count_synchronous <<<"$members")
 if [[ -z $leader ]] || ((standbys == 0 || standbys + 1 != $(wc -l <<<"$members"))); then
     echo "$members" >&2
     fail "Nothing was crashed: the cluster needs one leader, and standbys that are all streaming."
@@ -89,5 +97,5 @@ wait_until has_new_leader "No other member became the leader" | run_on "$host" "
     exit \$crash_status
 " || fail "The crash did not go as planned. Check that Patroni is running on $host."
 
-wait_until are_all_streaming "$member or another standby did not start streaming" >/dev/null
+wait_until are_all_back "$member or another standby did not rejoin" >/dev/null
 echo "All standbys are streaming."

@@ -4,6 +4,7 @@
 # Push the tool's image to your registry. Set the image, the URL and the Secret below. Then run:
 #
 #   kubectl apply -f drill-job.yaml
+#   kubectl wait --for=jsonpath='{.status.ready}'=1 --timeout=5m job/quorumeter-drill
 #   kubectl logs --follow job/quorumeter-drill
 #
 # Cause a failover while the drill runs. The log ends with the result. To finish early once writes

@@ -4,6 +4,8 @@
 #   export PATRONICTL_CONFIG_FILE=/etc/patroni/config.yml
 #   quorumeter sweep --attach "$URL" --set-quorum ./patroni-set-quorum.sh
 #
+# Quorumeter's container image has no patronictl, so run this where Patroni is installed.
+#
 # A synchronous cluster keeps its mode. An asynchronous one gets the synchronous_mode in the first
 # argument: "quorum" (the default, which requires Patroni 4.0) or "on".
 #
@@ -24,6 +26,11 @@ config=$(patronictl show-config)
 # Prints a top-level setting as YAML, or null if it is absent. Setting a key to null removes it.
 value_of() {
     printf '%s\n' "$config" | sed -n "s/^$1: //p" | grep . || echo null
+}
+
+fail() {
+    echo "$1" >&2
+    exit 1
 }
 
 edit() {
@@ -53,7 +60,15 @@ quorum | true | on | yes | 1) new_mode=$mode ;;
 esac
 
 if [ "$k" = 0 ]; then
+    if printf '%s\n' "$config" | grep '^ *synchronous_standby_names:' | grep -qv ": ''$"; then
+        fail "k=0 is impossible: Patroni's configuration sets synchronous_standby_names. Remove it."
+    fi
     edit "$@" -s synchronous_mode=off
 else
+    eligible=$(patronictl list --format tsv |
+        awk 'NR > 1 && !/\tLeader\t|nosync|sync_priority.?: 0/ { n++ } END { print n + 0 }')
+    if [ "$k" -gt "$eligible" ]; then
+        fail "Too few standbys without the tag nosync. Start a new sweep with --k $(seq -s , 0 "$eligible")."
+    fi
     edit "$@" -s "synchronous_mode=$new_mode" -s "synchronous_node_count=$k"
 fi

@@ -7,7 +7,7 @@ import pytest
 from orchestration.engines.patroni import PATRONI
 from orchestration.engines.postgres.probe import PostgresProbe
 from orchestration.engines.runbook import Policy, runbook_of
-from tests.journeys.deployments._patroni import PATIENCE_S, SECRET, running_patroni
+from tests.journeys.deployments._patroni import PATIENCE_S, SECRET, SET_QUORUM, running_patroni
 from tests.journeys.user import User
 from tests.journeys.witness import unacknowledged_write, write_once, writing
 
@@ -43,11 +43,31 @@ def wait_for_refusals(patroni, index, reason):
     assert not patroni.answering("primary")
 
 
+def refusal_of_script(patroni, k):
+    done = patroni.shell(f"QUORUMETER_K={k} {SET_QUORUM}", check=False)
+    assert done.returncode
+    return done.stderr
+
+
+def test_list_that_patroni_does_not_manage(require_server, tmp_path):
+    with running_patroni(tmp_path, require_server, 2) as patroni:
+        patroni.shell(f"{EDIT} -p 'synchronous_standby_names=ANY 1 (*)'")
+        patroni.wait_for(patroni.standby_names, "the owner's list")
+        assert "synchronous_standby_names" in refusal_of_script(patroni, 0)
+        runbook = runbook_for(patroni)
+        assert "no synchronous standby" in patroni.error_of(runbook.verification[0])
+        with patroni.links.held(), unacknowledged_write(patroni) as write:
+            patroni.apply(runbook.emergency)
+            write.result(PATIENCE_S)
+
+
 @pytest.mark.parametrize("tag", ["nosync", "nofailover"])
 def test_tags_and_local_settings_fail_verify(require_server, tmp_path, tag):
     own = {"synchronous_commit": "local"}
     with running_patroni(tmp_path, require_server, 3, {tag: True}, own) as patroni:
         user, original = User(patroni, tmp_path / "user"), patroni.state()
+        if tag == "nosync":
+            assert "--k 0,1" in refusal_of_script(patroni, 2)
         with writing(patroni):
             user.run("estimate", patroni.url, "--duration", "8s")
         advice = user.advise()
@@ -69,6 +89,8 @@ def test_three_members_as_standbys_fail(require_server, tmp_path):
     with running_patroni(tmp_path, require_server, 3) as patroni:
         patroni.shell(f"{EDIT} -s synchronous_mode=on -p synchronous_commit=remote_write")
         patroni.wait_for(patroni.standby_names, "the owner's mode")
+        level = "SHOW synchronous_commit"
+        patroni.wait_for(lambda: patroni.sql(level) == [("remote_write",)], "the owner's level")
         original = patroni.config()
         runbook = follow(patroni, k=2)
         assert patroni.config()["synchronous_mode"] is True

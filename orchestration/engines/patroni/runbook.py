@@ -46,7 +46,8 @@ def runbook(policy: Policy) -> Runbook:
     unblock = Step(
         "Waiting commits complete in Patroni's next cycle. Commits are then unprotected until you "
         f"set `synchronous_mode={_mode(change)}` in the same way.",
-        _edit("-s synchronous_mode=off"),
+        # Without its synchronous mode, Patroni falls back to a list that the owner has set.
+        _edit("-s synchronous_mode=off", "-p synchronous_standby_names=null"),
         "sh",
     )
     return Runbook(
@@ -209,7 +210,7 @@ def _verification(change: Change) -> Iterator[Step]:
         yield Step(
             "Allow two of Patroni's cycles (`loop_wait`) after a change. This prints its mode, and "
             "fails unless it has recorded a synchronous standby to promote.",
-            "patronictl show-config | grep '^synchronous_'\n"
+            "patronictl show-config | sed -n '/synchronous_/p'\n"
             "patronictl list | grep -E '(Sync|Quorum) Standby' ||\n"
             "  { echo 'Patroni has no synchronous standby.' >&2; false; }",
             "sh",

@@ -26,6 +26,7 @@ from tests.journeys.witness import unacknowledged_write
 
 SECRET = "journey-secret"
 PATIENCE_S = 180
+SET_QUORUM = shell.quote(ROOT / "docs/examples/patroni-set-quorum.sh")
 SETUP = f"""
 CREATE ROLE app LOGIN PASSWORD '{SECRET}' IN ROLE pg_monitor;
 GRANT CREATE ON DATABASE postgres TO app;
@@ -49,8 +50,7 @@ class Patroni:
         self._ports, self._api_ports = ports[:size], ports[size:]
         hosts = ",".join(f"{HOST}:{port}" for port in self._ports)
         self.url = f"postgresql://app@{hosts}/postgres?target_session_attrs=read-write"
-        set_quorum = shell.quote(ROOT / "docs/examples/patroni-set-quorum.sh")
-        self.sweep_options = ("--attach", self.url, "--set-quorum", set_quorum, "--k", "0,1")
+        self.sweep_options = ("--attach", self.url, "--set-quorum", SET_QUORUM, "--k", "0,1")
         self.variables = {
             "QUORUMETER_PASSWORD": SECRET,
             "PATRONICTL_CONFIG_FILE": str(self._file(0)),

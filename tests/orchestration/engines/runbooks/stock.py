@@ -13,7 +13,6 @@ from orchestration.engines.mongodb.cluster import MongoCluster
 from orchestration.engines.mysql.local import ACCOUNTS_FILE
 from orchestration.engines.mysql.mariadb import MariadbCluster
 from orchestration.engines.mysql.mysql import MysqlCluster
-from orchestration.engines.patroni.cluster import PatroniCluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres.local import PostgresCluster
 from orchestration.engines.registry import find
@@ -106,24 +105,6 @@ class StockPostgres(SqlOnPostgres, PostgresCluster):
         self._children[index].wait(60)
 
 
-class StockPatroni(SqlOnPostgres, PatroniCluster):
-    @property
-    def psql(self):
-        return self._server.with_name("psql")
-
-    def _config(self, index, port, store):
-        config = super()._config(index, port, store)
-        del config["tags"]
-        config["postgresql"]["parameters"] = {"unix_socket_directories": ""}
-        if "bootstrap" in config:
-            config["bootstrap"]["dcs"] = {}
-        return config
-
-    def patronictl(self, *arguments):
-        command = [self.control_program, "-c", self.home / "db-1.yml", *arguments]
-        run_client(command, "")
-
-
 class SqlOnMysql(StockSql):
     options = ()
 
@@ -192,7 +173,6 @@ class StockMongo(Stock, MongoCluster):
 
 CLASSES = {
     "postgres": StockPostgres,
-    "patroni": StockPatroni,
     "mariadb": StockMariadb,
     "mysql": StockMysql,
     "mongodb": StockMongo,
