@@ -215,7 +215,8 @@ def _guarantees(policy: Policy) -> Iterator[str]:
     with_followers = f" together with {_followers(policy, others)}" if others else ""
     yield (
         f"A write that was acknowledged at this k is on the {leader} and at least "
-        f"{_followers(policy, policy.k)}, so it survives the failure of the {leader}{with_followers}."
+        f"{_followers(policy, policy.k)}, so it survives the failure of the "
+        f"{leader}{with_followers}."
     )
     if not policy.zones:
         if not policy.is_existing:

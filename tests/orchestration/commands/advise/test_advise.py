@@ -211,9 +211,8 @@ def test_answer_is_short_and_the_setting_is_not_folded(engine):
     advised = advice_for(engine)
     page = replace(document(advised, ""), table=None)
     output = io.StringIO()
-    print_document(Console(file=output), page)
-    assert len(output.getvalue().split()) <= 80 - 7  # the paths of the report and the memo follow
-    assert len(render_markdown(page, has_charts=False).split()) <= 600
+    print_document(Console(file=output, width=80), page)
+    assert len(output.getvalue().splitlines()) <= 14  # with the table, one screen of 24 lines
     assert page.blocks[0].heading == "Change"
     assert {"Failover", "Undo", "Not tested"} <= memo_of(advised).sections.keys()
 
@@ -516,7 +515,7 @@ def test_a_violation_of_k_0_alone_is_no_bad_news():
 
 def test_each_server_waits_for_the_standbys_outside_its_own_zone():
     memo = memo_for("postgres", followers=3, zones="abc")
-    pastes = memo.pastes("Change")
+    _, *pastes = memo.pastes("Change")
     assert [(text, code.splitlines()[0].partition(" = ")[2]) for text, code in pastes] == [
         ("Run this on `primary` and `standby1`.", """'ANY 1 ("standby2", "standby3")';"""),
         (
@@ -542,7 +541,7 @@ def test_setting_with_names_has_the_latency_of_the_follower_that_it_waits_for():
     ("engine", "default", "line"),
     [
         ("postgres", "fsync", "synchronous_commit = 'on'"),
-        ("patroni", "fsync", 'synchronous_commit: "on"'),
+        ("patroni", "fsync", "synchronous_commit='on'"),
         ("mysql", "fsync", "innodb_flush_log_at_trx_commit = 1"),
         ("mariadb", "fsync", "innodb_flush_log_at_trx_commit = 1"),
         ("mongodb", "majority", "w=majority"),

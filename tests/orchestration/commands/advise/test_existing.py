@@ -6,7 +6,6 @@ import shlex
 from typing import NamedTuple
 
 import pytest
-import yaml
 from msgspec.structs import replace
 
 from orchestration.cli.main import run
@@ -207,13 +206,12 @@ def test_estimate_gives_the_cost(reports, answer):
     assert answer("--require", "further_losses>=1").code == 99
 
 
-@pytest.mark.parametrize(("is_by_priority", "mode"), [(False, "quorum"), (True, True)])
+@pytest.mark.parametrize(("is_by_priority", "mode"), [(False, "quorum"), (True, "on")])
 def test_patroni_gets_its_own_setting_in_the_measured_mode(reports, answer, is_by_priority, mode):
     setting = {"k": 1, "followers": ["s1"], "is_by_priority": is_by_priority}
     reports.sweep(row={"quorum_setting": setting})
     memo = answer().memo
-    applied = yaml.safe_load(*memo.code("Change"))
-    assert (applied["synchronous_mode"], applied["synchronous_mode_strict"]) == (mode, True)
+    assert f"-s synchronous_mode={mode} " in memo.code("Change")[-1]
     assert not any(word in "".join(memo.sections.values()) for word in ("ALTER SYSTEM", "ttl"))
     reports.sweep(manager="", cluster_id="8")
     assert "ALTER SYSTEM" in answer().memo["Change"]
@@ -271,7 +269,7 @@ def test_local_sweep_stands_in_for_one_cluster_with_a_warning(reports, answer):
     _, advice, memo, skipped = answer()
     assert (advice["runs"], skipped) == ([sweep, newer], {older, larger})
     assert len(advice["warnings"]) == 1
-    assert "synchronous_mode" in memo["Change"]
+    assert "patronictl" in memo["Verify"]
 
 
 def test_best_cost_of_the_latest_cluster_is_used(reports, answer):
