@@ -29,7 +29,7 @@ def test_gallery_has_every_story_with_its_source():
 def test_sql_is_what_the_runbook_tests_execute():
     blocks = re.findall(r"```sql\n(.*?)\n```", PAGE.read_text("utf-8"), re.DOTALL)
     memo = memo_for("postgres", names=("db-1", "db-2", "db-3"))
-    assert blocks == [*memo.code("Change"), *memo.code("Verify")]
+    assert blocks == [memo.code("Change")[-1]]
     assert memo.code("Failover")[0] in inline_code_of(PAGE)
 
 

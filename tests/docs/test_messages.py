@@ -30,12 +30,21 @@ FILLED_IN = "7"
 # Words that follow "quorumeter" where a sentence talks about the program itself.
 PROSE = {"command", "did", "lacks", "on", "reads", "to"}
 # Messages refer to these by name, without their required arguments.
-MENTIONED = {"compare", "drill --resume", "estimate", "sweep --resume", "worker"}
+MENTIONED = {
+    "compare",
+    "drill --faults",
+    "drill --resume",
+    "estimate",
+    "sweep --attach",
+    "sweep --resume",
+    "worker",
+}
 HELP = {"--help", "COMMAND --help", f"{FILLED_IN} --help"}
 # Options of valkey-cli, etcdctl, mariadb, nats, patronictl, pipx and uvx.
 OTHERS = {
     "--apply",
     "--endpoints",
+    "--format",
     "--init-command",
     "--pattern",
     "--prefix",

@@ -13,12 +13,14 @@ from orchestration.commands.advise import summary as advise_summary
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.drill import records as drill_records
 from orchestration.commands.drill import summary as drill_summary
+from orchestration.commands.estimate import results as estimate_results
 from orchestration.commands.predict import Prediction
 from orchestration.commands.rehearsal import records as rehearsal_records
 from orchestration.commands.rehearsal import summary as rehearsal_summary
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.sweep import results as sweep_results
 from orchestration.engines import cluster
+from orchestration.engines.postgres.state import State
 from orchestration.errors import ExitCode, of_signal
 from orchestration.findings import configurations, threshold_results
 from orchestration.histories.operation import Operation
@@ -150,3 +152,11 @@ def test_readme_has_the_distance_of_the_default_sweep_from_theory():
 def test_fields_of_a_prediction_are_explained():
     wanted = names_of(Prediction) | names_of(Guarantees) | names_of(ZoneFailure)
     assert wanted <= set(inline_code_of(COMMANDS))
+
+
+def test_fields_of_an_estimate_are_explained():
+    groups = fields_below(COMMANDS, "Fields of an estimate")
+    assert {*groups[""], "quorums", "standbys", "state"} == names_of(estimate_results.Prices)
+    assert set(groups["quorums[]"]) == names_of(estimate_results.EstimatedCost)
+    assert set(groups["standbys[]"]) == names_of(estimate_results.Standby)
+    assert set(groups["state"]) == names_of(State)
