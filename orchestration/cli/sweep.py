@@ -96,7 +96,7 @@ OUTPUT = (
             ),
             *options.LOAD_SETTINGS,
         ),
-        "Your own workload": options.OWN_WORKLOAD,
+        "Your own workload": (*options.OWN_WORKLOAD, options.app),
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Pass or fail": (
             Option(

@@ -44,6 +44,8 @@ class CustomWorkload:
         scripts: all scripts of pgbench, each like ``path`` and with its weight, such as "@3".
             For Locust, the files that it found at ``path``, in its order.
         scale: the scale factor of pgbench's own tables; None if the user gave none.
+        app: the shell command that starts the user's application; "" if the user starts it.
+        app_folder: the absolute path of that command's working directory.
     """
 
     kind: CustomKind
@@ -55,6 +57,8 @@ class CustomWorkload:
     arguments: tuple[str, ...] = ()
     scripts: tuple[str, ...] = ()
     scale: int | None = None
+    app: str = ""
+    app_folder: str = ""
 
     @property
     def is_built_in(self) -> bool:
@@ -81,6 +85,8 @@ class CustomWorkload:
 
     def finds_new_cluster(self) -> bool:
         """Whether the load can reach a cluster that Quorumeter starts."""
+        if self.app:
+            return True
         return self.kind != "locust" or any(
             URL_VARIABLE.encode() in read_bytes(Path(path), LOCUSTFILE) for path in self.files
         )
@@ -109,6 +115,7 @@ class CustomRequest:
 
     locustfile: Path | None = None
     host: str | None = None
+    app: str | None = None
     locust_options: tuple[str, ...] | None = None
     pgbench: tuple[str, ...] = ()
     pgbench_options: tuple[str, ...] | None = None
@@ -145,6 +152,7 @@ class CustomRequest:
         """Refuse options that belong to another workload, once all sources are combined."""
         dependent = (
             ("--host", self.host, ["--locustfile"]),
+            ("--app", self.app, ["--locustfile"]),
             ("--locust-options", self.locust_options, ["--locustfile"]),
             ("--pgbench-options", self.pgbench_options, ["--pgbench"]),
             ("--scale", self.scale, ["--pgbench"]),

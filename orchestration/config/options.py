@@ -37,6 +37,7 @@ def workload_options(custom: CustomWorkload) -> dict[str, object]:
     return {
         "--pgbench" if is_pgbench else "-f": custom.path,
         "--host": custom.host,
+        "--app": custom.app,
         "--init": custom.init,
         # Quorumeter splits this value itself, by POSIX rules on every system.
         "--pgbench-options" if is_pgbench else "--locust-options": shlex.join(custom.arguments),

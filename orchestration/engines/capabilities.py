@@ -192,6 +192,17 @@ class RevealsItself(Protocol):
 
 
 @runtime_checkable
+class CountsClients(Protocol):
+    """A cluster that shows whether the application of ``--app`` uses it."""
+
+    def total_connections(self) -> int:
+        """Return how many connections the leader has accepted since it started."""
+
+    def has_other_clients(self) -> bool:
+        """Return whether the leader has a client besides this object and the followers."""
+
+
+@runtime_checkable
 class CountsWrites(Protocol):
     def written(self) -> Written | None:
         """Return the leader's own count of writes, against which a trial's count is checked."""

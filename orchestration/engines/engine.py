@@ -157,7 +157,7 @@ class Engine:
             acknowledges writes without them; None if it never does.
         has_row_locks: whether a write holds its row locks while it waits for followers.
         app_variables: the environment variables that tell its own clients where to connect.
-            For ``--app``, each gets the value of the variable that it maps to, or is removed.
+            For ``--app``, each gets the value of the variable that it maps to.
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
         read_only_error: what a client gets for a write to a follower, for a rehearsal's diagnosis.
         dead_host_settings: what lets a client notice a dead host, likewise.
@@ -233,7 +233,7 @@ class Engine:
     largest_followers: int = 0
     fallback_s: float | None = None
     has_row_locks: bool = False
-    app_variables: Mapping[str, str | None] = field(default_factory=dict)
+    app_variables: Mapping[str, str] = field(default_factory=dict)
     has_sql: bool = False
     read_only_error: str = "a read-only error"
     dead_host_settings: str = "the driver's connect and read timeouts"

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 LABELS: Final[Mapping[str, tuple[str, str]]] = {
     "ack": ("acknowledgment", ""),
     "acks": ("acknowledgment", ""),
+    "app": ("application command", ""),
     "cpu": ("CPU", ""),
     "cpu_quota": ("CPU quota", "cores"),
     "delay_ms": ("link delay", "ms"),
@@ -78,6 +79,7 @@ def flattened(manifest: Manifest) -> dict[str, Any]:
         "workload_digest": _digest(custom.digest),
         "workload_options": shlex.join(custom.arguments),
         "host": custom.host,
+        "app": custom.app,
         "init_file": PureWindowsPath(custom.init).name,  # splits at both kinds of slashes
         "init_digest": _digest(custom.init_digest),
     }

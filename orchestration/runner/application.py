@@ -209,13 +209,9 @@ def _environment(database_url: str, password: str) -> dict[str, str]:
         "DATABASE_PASSWORD": password,
         "DATABASE_NAME": unquote(parts.path.removeprefix("/")),
     }
-    # With their inherited values, a migration could reach the user's real database.
+    # Without these, a migration with the engine's own client could reach the user's real database.
     for engine in engines_of(database_url):
-        for name, source in engine.app_variables.items():
-            if source is None:
-                variables.pop(name, None)
-            else:
-                variables[name] = variables[source]
+        variables |= {name: variables[source] for name, source in engine.app_variables.items()}
     return variables
 
 

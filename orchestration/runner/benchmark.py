@@ -19,6 +19,7 @@ from orchestration.errors import UsageError
 from orchestration.load.contract.results import require_histograms
 from orchestration.report import charts
 from orchestration.runner import custom
+from orchestration.runner.application import check_host_is_free
 from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of, resolve_cluster
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.measurement import Measurement
@@ -139,6 +140,8 @@ def begin(
     """
     workers = request.worker_options
     cores = check_machine(scenario, forks=workers is None)
+    if scenario.custom is not None and scenario.custom.app:
+        check_host_is_free(scenario.custom.host)
     ask_consent(
         scenario.cluster,
         request.cluster,
@@ -204,6 +207,7 @@ def run_benchmark(
             clusters,
             run_trial=run_trial,
             prepare=partial(custom.prepare, scenario, secret, say=progress.say),
+            password=secret,
             progress=progress,
             held=guard.held,
             done=benchmark.done,

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 
+from orchestration.config.application import listening_address
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import (
     URL_VARIABLE,
@@ -43,6 +44,8 @@ def read_workload(request: SweepRequest) -> CustomWorkload | None:
         return None
     if options.init_file is not None:
         _check_init(request)
+    if options.app is not None:
+        _check_app(request)
     if options.locustfile is None:
         custom = _read_scripts(request)
     else:
@@ -66,6 +69,15 @@ def _check_init(request: SweepRequest) -> None:
             "your tables in an existing cluster. Run the file yourself, and omit --init."
         )
     _require_sql("--init", request)
+
+
+def _check_app(request: SweepRequest) -> None:
+    if request.cluster.attach_url is not None:
+        raise UsageError(
+            "--app cannot be used with --attach, because it would give the application an "
+            "administrator's login. Start the application yourself, and omit --app."
+        )
+    _require_sql("--app", request)
 
 
 def _require_sql(subject: str, request: SweepRequest) -> None:
@@ -102,11 +114,20 @@ def _read_scripts(request: SweepRequest) -> CustomWorkload:
 
 def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
     custom = read_locustfile(path, request.custom, request.cluster, request.users or LOCUST_USERS)
+    if request.custom.app is not None:
+        if custom.kind != "locust":
+            raise UsageError(
+                f"--app cannot be used with {path}, whose users connect directly to the cluster. "
+                "Omit --app."
+            )
+        listening_address(custom.host)  # or raise an error
+        custom = replace(custom, app=request.custom.app, app_folder=str(Path.cwd()))
     if request.cluster.attach_url is None and not custom.finds_new_cluster():
         raise UsageError(
             f"Without --attach, Quorumeter starts a new cluster, which the application behind "
             f"{path} does not use, so k would have no effect. Pass --attach with the URL of the "
-            f"application's database. To use a new cluster, read {URL_VARIABLE} in the locustfile."
+            "application's database. To use a new cluster, pass --app with the command that starts "
+            f"the application, or read {URL_VARIABLE} in the locustfile."
         )
     if custom.kind == "sql":
         _require_sql(f"The SqlUser in {path}", request)

@@ -24,6 +24,7 @@ from orchestration.engines.capabilities import (
 from orchestration.errors import ClusterError
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
+from orchestration.runner.measured_application import MeasuredApplication
 from orchestration.runs.folder import timestamp
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
     from orchestration.engines.protocol import Cluster
     from orchestration.engines.spec import ClusterSpec
     from orchestration.engines.status import ClusterInfo
-    from orchestration.load.contract.results import TrialResult
+    from orchestration.load.contract.results import TimelineRow, TrialResult
     from orchestration.runner.clusters import ClusterGroup
     from orchestration.runner.lifecycle import ActiveRun
     from orchestration.runner.outcome import RunOutcome
@@ -97,6 +98,7 @@ class Measurement:
         clusters: started and stopped here.
         run_trial: the load generator.
         prepare: makes a started cluster ready for the workload.
+        password: that of the clusters, for the application of ``--app``.
         held: defers a stop signal while the clusters are stopped.
         done: the trials that were measured before the run was resumed.
         repeated: the trials whose distorted attempts were discarded before, once for each attempt.
@@ -111,6 +113,7 @@ class Measurement:
         run_trial: TrialRunner,
         progress: Progress,
         prepare: Callable[[Cluster], None] = lambda _: None,
+        password: str = "",
         held: Callable[[], AbstractContextManager[None]] = nullcontext,
         done: Iterable[PlannedTrial] = (),
         repeated: Iterable[PlannedTrial] = (),
@@ -128,6 +131,13 @@ class Measurement:
         self._run_trial = run_trial
         self._prepare = prepare
         self._held = held
+        self._application = MeasuredApplication(
+            scenario,
+            password=password,
+            log_path=run.folder.path / "app.log",
+            held=held,
+            say=progress.say,
+        )
         self._has_stopped = False
         self._has_new_load = False
         self._infos: dict[ClusterSpec, ClusterInfo] = {}
@@ -172,6 +182,7 @@ class Measurement:
         cluster = self._clusters.use(spec)
         planned = self.scenario.run_of(trial)
         if (run := self._shared.get(planned)) is None:
+            self._application.run_on(cluster)
             self.progress.trial_started(planned, self._trials_run)
             run = self._load(planned, cluster, spec)
         result = run.result
@@ -231,6 +242,7 @@ class Measurement:
         """Stop the clusters; a failure is only noted, since the measured trials stay valid."""
         with self._held():
             self._has_stopped = True
+            self._application.stop()
             try:
                 self._clusters.stop()
             except ClusterError as problem:
@@ -264,7 +276,7 @@ class Measurement:
                 self._with_load(trial),
                 cluster.leader_url,
                 self._folder.trial(trial),
-                self.progress.row,
+                self._on_row,
                 sample,
             )
         except LoadgenError as error:
@@ -285,6 +297,10 @@ class Measurement:
         return _LoadRun(
             started_at, result, observed, self._waits(cluster) - before, failure, fields
         )
+
+    def _on_row(self, row: TimelineRow) -> None:
+        self._application.check(has_responded=row.completed > 0)
+        self.progress.row(row)
 
     def _with_load(self, trial: PlannedTrial) -> PlannedTrial:
         """The load generator knows only the scenario as it was before the pilot."""

@@ -36,7 +36,7 @@ CLICK_INTERVAL_MS = 4_000
 
 
 def sweep_shop(scratch):
-    shutil.copytree(ROOT / SHOP, scratch / SHOP)
+    shutil.copytree(ROOT / SHOP, scratch, dirs_exist_ok=True)
     subprocess.run(["bash", "-c", documented_script()], cwd=scratch, check=True)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 from itertools import groupby
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -55,7 +56,6 @@ from orchestration.text import count, exact
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
-    from pathlib import Path
 
     from orchestration.config.scenario import PlannedTrial
     from orchestration.engines.spec import ClusterSpec
@@ -261,6 +261,13 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
         confirm(
             f"The run sets each k by running: {attached.quorum_command}", is_confirmed=is_confirmed
         )
+    if (custom := scenario.custom) and custom.app:
+        if not Path(custom.app_folder).is_dir():
+            raise UsageError(
+                f"The application's folder {custom.app_folder} no longer exists. Restore it, or "
+                "start a new run."
+            )
+        confirm(f"The run starts the application with: {custom.app}", is_confirmed=is_confirmed)
     rows = stored.rows[:-1] if _is_last_distorted(stored) else stored.rows
     _keep_lines(run.folder.rows, len(rows))
     _keep_lines(run.folder.set_aside, len(stored.set_aside))

@@ -81,6 +81,17 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
         """The number of commits since startup that too few replicas acknowledged."""
         return int(self._semi_sync()["no_tx"])
 
+    def total_connections(self) -> int:
+        return int(self._status("Connections")["Connections"])
+
+    def has_other_clients(self) -> bool:
+        # Replicas and the server's own threads select no database.
+        clients = (
+            "SELECT id FROM information_schema.processlist "
+            "WHERE db IS NOT NULL AND id <> CONNECTION_ID()"
+        )
+        return bool(self._ask(self.leader_url, clients))
+
     def check(self) -> None:
         self._ask(self.leader_url, "SELECT 1")
 

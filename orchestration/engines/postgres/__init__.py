@@ -132,7 +132,6 @@ POSTGRES: Final = Postgres(
         "PGUSER": "DATABASE_USER",
         "PGPASSWORD": "DATABASE_PASSWORD",
         "PGDATABASE": "DATABASE_NAME",
-        **dict.fromkeys(("PGHOSTADDR", "PGSERVICE", "PGSSLMODE")),
     },
     has_sql=True,
     read_only_error="error 25006",

@@ -70,7 +70,7 @@ def is_gone():
 
 
 def test_the_application_gets_our_database_and_no_inherited_one(options, monkeypatch):
-    for name in ("DATABASE_URL", "PGHOST", "PGHOSTADDR"):
+    for name in ("DATABASE_URL", "PGHOST"):
         monkeypatch.setenv(name, "inherited")
     with start(SERVER, options):
         variables = json.loads(Path("variables").read_text())

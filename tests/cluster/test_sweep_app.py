@@ -1,0 +1,103 @@
+"""`sweep --app` starts the application on the measured cluster, and on no other database."""
+
+import json
+import signal
+import sys
+
+import pytest
+
+from orchestration.system.network import HOST, free_ports
+from tests.cluster.tool import ROOT, assert_told, rows_of, run_folder, wait_rows
+
+# It connects once at startup, as a migration does. What a request does depends on its mode.
+APPLICATION = """
+import http.server, os, sys
+def connect():
+    login = {name: os.environ[f"DATABASE_{name.upper()}"] for name in ("host", "user", "password")}
+    login["port"], name = int(os.environ["DATABASE_PORT"]), os.environ["DATABASE_NAME"]
+    if os.environ["DATABASE_URL"].startswith("mysql"):
+        import pymysql
+        return pymysql.connect(**login, database=name)
+    import psycopg
+    return psycopg.connect(**login, dbname=name)
+port, mode = sys.argv[1:]
+first = connect()
+if mode != "pool":
+    first.close()
+print("database port", os.environ["DATABASE_PORT"])
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path != "/" and mode == "exit":
+            os._exit(7)
+        if self.path != "/" and mode == "reconnect":
+            connect().close()
+        self.send_response(200)
+        self.end_headers()
+    do_POST = do_GET
+http.server.HTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
+"""
+
+
+def sweep(tool, mode, *options):
+    (port,) = free_ports(1)
+    (script := tool.home / "app.py").write_text(APPLICATION)
+    return (
+        *(
+            "sweep",
+            f"--app={sys.executable} {script} {port} {mode}",
+            f"--host=http://{HOST}:{port}",
+        ),
+        *("-f", ROOT / "docs/examples/shop/locustfile.py", "--users=1", "--k=1", "--trials=1"),
+        *("--duration=2", "--warmup=0", "--out", tool.home / "out", *options),
+    )
+
+
+def test_a_resumed_sweep_starts_the_application_on_each_cluster(tool, require_server):
+    require_server("postgres")
+    out = tool.home / "out"
+    command = sweep(tool, "reconnect", "--engine=postgres", "--followers=1", "--ack=memory,fsync")
+    with tool.started(*command) as process:
+        wait_rows(out, 1, 180)
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=120)
+    tool.assert_nothing_left()
+    folder = run_folder(out)
+    custom = json.loads((folder / "manifest.json").read_text())["scenario"]["custom"]
+    assert (f"--app={custom['app']}", custom["app_folder"]) == (command[1], str(ROOT))
+    assert "Pass --yes" in tool.run("sweep", "--resume", folder).stderr
+    assert_told(tool.run("sweep", "--resume", folder, "--yes").returncode, out)
+    assert [row["samples"] > 0 for row in rows_of(out)] == [True, True]
+    lines = (folder / "app.log").read_text().splitlines()
+    assert len({line for line in lines if line.startswith("database port")}) >= 3
+
+
+def test_a_connection_that_stays_open_counts_on_mariadb(tool, require_server):
+    require_server("mariadb")
+    result = tool.run(*sweep(tool, "pool", "--engine=mariadb", "--followers=1"))
+    assert rows_of(tool.home / "out"), result.stderr
+
+
+@pytest.mark.parametrize(
+    ("engine", "mode", "message"),
+    [
+        ("postgres", "ignore", "did not connect to the database"),
+        ("mariadb", "ignore", "did not connect to the database"),
+        ("postgres", "exit", "exited with code 7 during the run"),
+    ],
+)
+def test_a_useless_trial_is_stopped(tool, require_server, engine, mode, message):
+    require_server(engine)
+    result = tool.run(*sweep(tool, mode, f"--engine={engine}", "--followers=1", "--duration=600"))
+    assert result.returncode == 2
+    assert message in " ".join(result.stderr.split())
+    assert not rows_of(tool.home / "out")
+
+
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [("--engine=kv", "requires a SQL"), (f"--attach=postgresql://{HOST}:1/db", "cannot be used")],
+)
+def test_only_a_local_sql_cluster_is_accepted(tool, option, message):
+    result = tool.run(*sweep(tool, "pool", option))
+    assert result.returncode == 64
+    assert f"--app {message}" in result.stderr
