@@ -401,6 +401,19 @@ def packaging(session: nox.Session) -> None:
 
 
 @nox.session
+def pools(session: nox.Session) -> None:
+    """Rehearse the manual's pool settings and its guide (25 minutes; select tests with -k)."""
+    install(session, "pools")
+    install_programs(session, "servers", *SERVERS["servers"])
+    selected = collect(session, "tests/pools", *session.posargs).stdout
+    if "node-postgres" in selected and not shutil.which("npm"):
+        install_programs(session, "nodejs", "nodejs=22")
+    if "HikariCP" in selected:
+        session.run("bash", ".ci/hikaricp.sh", external=True)
+    run(session, "pytest", "tests/pools", "--fail-on-skip", *session.posargs)
+
+
+@nox.session
 def platform(session: nox.Session) -> None:
     """Test what depends on the operating system: a sweep, a drill, timers, sockets and files."""
     install(session, "tests")
@@ -451,6 +464,7 @@ def lock(session: nox.Session) -> None:
     locks = {name: ("pyproject.toml", f"--extra={name}") for name in ("bench", "tests", "dev")}
     for group, larger in (("node", "bench"), ("uv", "dev")):
         locks[group] = (f"--group={group}", f"--constraints=requirements/{larger}.txt")
+    locks["pools"] = (*locks["tests"], "--group=pools", "--constraints=requirements/dev.txt")
     for name, sources in locks.items():
         session.run(
             "uv",

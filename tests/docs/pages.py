@@ -86,6 +86,16 @@ def invocations_of(page: Path, program: str) -> list[Invocation]:
     return invocations
 
 
+def code_after(page: Path, heading: str, language: str = "") -> str:
+    """The first block of code in this language below a heading."""
+    rest = page.read_text(encoding="utf-8").partition(f"# {heading}\n")[2]
+    for block in _FENCE.findall(rest):
+        fence, _, code = block.partition("\n")
+        if fence == f"```{language}":
+            return code.removesuffix("```")
+    raise LookupError(f"{name_of(page)} has no such code below {heading!r}")
+
+
 def table_after(page: Path, heading: str) -> list[list[str]]:
     """The rows of the first table below a heading, without its head."""
     text = page.read_text(encoding="utf-8")

@@ -17,7 +17,9 @@ OWN_WORKFLOW = ROOT / ".github" / "workflows" / "ci.yaml"
 OLDEST_ACTIONS = {"checkout": 5, "setup-python": 6, "upload-artifact": 6}
 
 
-@pytest.mark.parametrize("path", [WORKFLOW, OWN_WORKFLOW], ids=["example", "own"])
+@pytest.mark.parametrize(
+    "path", [*WORKFLOW.parent.glob("*-workflow.yaml"), OWN_WORKFLOW], ids=lambda path: path.stem
+)
 def test_workflow_is_valid_and_uses_current_actions(require_program, path):
     subprocess.run([require_program("actionlint"), path], check=True)
     for action in re.findall(r"uses: (\S+)", path.read_text()):

@@ -1,0 +1,38 @@
+"""A WSGI application for each Python pool. The test writes the module `database`."""
+# ruff: noqa: PLC0415 - each application imports only its own library
+
+import database
+
+STATEMENTS = {"GET": "SELECT count(*) FROM orders", "POST": "INSERT INTO orders DEFAULT VALUES"}
+urlpatterns = []
+
+
+def on_sqlalchemy(environ, start_response):
+    with database.engine.begin() as db:
+        db.exec_driver_sql(STATEMENTS[environ["REQUEST_METHOD"]])
+    start_response("200 OK", [])
+    return []
+
+
+def on_psycopg(environ, start_response):
+    with database.connection() as db:
+        db.execute(STATEMENTS[environ["REQUEST_METHOD"]])
+    start_response("200 OK", [])
+    return []
+
+
+def on_django():
+    from django.conf import settings
+    from django.core.wsgi import get_wsgi_application
+    from django.db import connection
+    from django.http import HttpResponse
+    from django.urls import re_path
+
+    def view(request):
+        with connection.cursor() as cursor:
+            cursor.execute(STATEMENTS[request.method])
+        return HttpResponse()
+
+    settings.configure(DATABASES=database.DATABASES, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+    urlpatterns.append(re_path("", view))
+    return get_wsgi_application()
