@@ -182,7 +182,6 @@ class Measurement:
         cluster = self._clusters.use(spec)
         planned = self.scenario.run_of(trial)
         if (run := self._shared.get(planned)) is None:
-            self._application.run_on(cluster)
             self.progress.trial_started(planned, self._trials_run)
             run = self._load(planned, cluster, spec)
         result = run.result
@@ -254,6 +253,7 @@ class Measurement:
             check_unchanged(custom)  # each trial reads the files again
         if isinstance(cluster, SetsQuorum):
             cluster.set_quorum(trial.k)
+        self._application.run_on(cluster)  # only now, because setting k opens connections
         watch = self._watches.get(spec)
         if watch is None:
             attached = self._engine if self.scenario.cluster.place == "attached" else None

@@ -7,7 +7,8 @@ import sys
 import pytest
 
 from orchestration.system.network import HOST, free_ports
-from tests.cluster.tool import ROOT, assert_told, rows_of, run_folder, wait_rows
+from tests.cluster.nodes import wait_until
+from tests.cluster.tool import ROOT, assert_told, rows_of, run_folder
 
 # It connects once at startup, as a migration does. What a request does depends on its mode.
 APPLICATION = """
@@ -57,7 +58,7 @@ def test_a_resumed_sweep_starts_the_application_on_each_cluster(tool, require_se
     out = tool.home / "out"
     command = sweep(tool, "reconnect", "--engine=postgres", "--followers=1", "--ack=memory,fsync")
     with tool.started(*command) as process:
-        wait_rows(out, 1, 180)
+        wait_until(lambda: list(out.glob("*/*/trials/*")), "a trial has begun", 180)
         process.send_signal(signal.SIGINT)
         process.communicate(timeout=120)
     tool.assert_nothing_left()
@@ -87,7 +88,7 @@ def test_a_connection_that_stays_open_counts_on_mariadb(tool, require_server):
 )
 def test_a_useless_trial_is_stopped(tool, require_server, engine, mode, message):
     require_server(engine)
-    result = tool.run(*sweep(tool, mode, f"--engine={engine}", "--followers=1", "--duration=600"))
+    result = tool.run(*sweep(tool, mode, f"--engine={engine}", "--followers=1", "--duration=20"))
     assert result.returncode == 2
     assert message in " ".join(result.stderr.split())
     assert not rows_of(tool.home / "out")
