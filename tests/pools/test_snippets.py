@@ -96,7 +96,7 @@ def rehearse(pool, folder, source, faults):
     tool, (port,) = Tool(folder), free_ports(1)
     command = tool.command("drill", "--engine=postgres", "--init=schema.sql", f"--faults={faults}")
     command += ["--app", pool.command.format(port=port), f"--host=http://{HOST}:{port}"]
-    command += ["-f", "locustfile.py", "--users=5"]
+    command += ["-f", "locustfile.py", "--users=5", "--rate=20", "--settle=2s", "--timeout=20s"]
     done = subprocess.run(command, cwd=folder, env=tool.environment, check=False)
     tool.assert_nothing_left()
     assert done.returncode in {0, 99}
