@@ -6,15 +6,21 @@ import math
 import secrets
 from abc import abstractmethod
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.journal import recorded_settings
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
-from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
-from orchestration.engines.mysql.revealed import reveal
-from orchestration.engines.mysql.runbook import dialect_of
+from orchestration.engines.mysql.dialect import dialect_seen
+from orchestration.engines.mysql.queries import (
+    CREATE,
+    TABLE,
+    SemiSyncQueries,
+    error_code,
+    with_mariadb_names,
+)
+from orchestration.engines.mysql.revealed import CLUSTERS, reveal
 from orchestration.engines.released_journal import key_in_use
 from orchestration.engines.status import Quorum
 from orchestration.errors import ClusterError
@@ -39,14 +45,13 @@ STATEMENTS = (
 # ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
 DENIED = frozenset({1044, 1142, 1227})
 FILTERED = f"{safety.FILTERED}. Use a staging system without that filter"
-# Each of these variables is set on a member of a cluster that replicates in another way.
-OTHER_TOPOLOGIES = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
 
 
 class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     """An existing deployment with semi-synchronous replication."""
 
     place = "the database quorumeter"
+    monitor_privilege: ClassVar[str]
 
     @cached_property
     def _address(self) -> Address:
@@ -69,7 +74,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             )
         if len(primaries) > 1:
             raise ClusterError(
-                f"Several of the listed servers accept writes and do not replicate: "
+                f"Several of the listed servers accept writes and are not seen to replicate: "
                 f"{series(primaries)}. Pass the URL of the {noun} alone."
             )
         return primaries[0]
@@ -83,13 +88,24 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     def _why_not_primary(self, url: str) -> str:
         try:
-            status = self._replication(url)
+            status = self._visible_replication(url)
             ((read_only,),) = self._ask(url, "SELECT @@read_only")
         except ClusterError as problem:
             return f"{str(problem).rstrip('.')}."
-        if _is_replicating(status):
+        if status and _is_replicating(status):
             return f"{url} is a replica."
         return "" if read_only in {0, "OFF"} else f"{url} is read-only."
+
+    def _visible_replication(self, url: str) -> dict[str, Any] | None:
+        """As `_replication`, but None without the privilege. It works before `identify`."""
+        is_mariadb = "MariaDB" in self._ask(url, "SELECT version()")[0][0]
+        spelling = "ALL SLAVES STATUS" if is_mariadb else "REPLICA STATUS"
+        try:
+            return with_mariadb_names(self._show(url, spelling, "SLAVE STATUS"))
+        except ClusterError as problem:
+            if error_code(problem) in DENIED:
+                return None
+            raise
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
@@ -129,14 +145,41 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         return MARIADB if "MariaDB" in version else MYSQL
 
     def examine(self) -> None:
-        no_table = f"none_{secrets.token_hex(8)}"
-        if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
-            ((account,),) = self._ask(self.leader_url, "SELECT CURRENT_USER()")
-            raise ClusterError(
-                f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
-                f"quorumeter. Run GRANT ALL ON quorumeter.* TO {quoted_account(account)}."
-            )
+        self._refuse_unprepared()
         self._refuse_filter()
+
+    def _refuse_unprepared(self) -> None:
+        """List all missing prerequisites at once, with the statements that provide them."""
+        grants, revealed = self._missing_grants(), self.revealed()
+        if revealed.followers and not grants:
+            return
+        if privilege := self._missing_admin_privilege():  # alone, this only fixes k
+            grants.append(f"{privilege} ON *.*")
+        lines = [f"Cannot measure {self.leader_url} yet. Run the following as an administrator."]
+        if grants:
+            ((account,),) = self._ask(self.leader_url, "SELECT CURRENT_USER()")
+            lines.append(f"\nThe user lacks privileges. On the {self.engine.leader_noun}:")
+            lines += [f"GRANT {grant} TO {quoted_account(account)};" for grant in grants]
+        if not revealed.followers:
+            dialect = dialect_seen(revealed.settings)
+            lines += [
+                (
+                    "\nNo semi-synchronous replica is connected. On every server, except replicas "
+                    "that you would never promote (this makes no commit wait):"
+                ),
+                dialect.prepare(),
+                "\nOn each of those replicas:",
+                dialect.reconnect,
+            ]
+        raise ClusterError("\n".join(lines))
+
+    def _missing_grants(self) -> list[str]:
+        grants, no_table = [], f"none_{secrets.token_hex(8)}"
+        if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
+            grants.append("ALL ON quorumeter.*")
+        if self._visible_replication(self.leader_url) is None:
+            grants.append(f"{self.monitor_privilege} ON *.*")
+        return grants
 
     def _refuse_filter(self) -> None:
         log = self._show(self.leader_url, "BINARY LOG STATUS", "MASTER STATUS")
@@ -167,16 +210,14 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
                 f"--engine {actual.name}."
             )
         self._refuse_other_topologies()
-        k, replicas = self.configured_quorum(), int(self._semi_sync()["clients"])
-        self._refuse_replica(has_replicas=replicas > 0)
-        if not replicas:
-            variable = dialect_of(self.engine).replica
-            raise ClusterError(
-                f"{self.leader_url} has no semi-synchronous replica, so there is no write quorum "
-                f"to measure. If its replicas are asynchronous, set {variable}_enabled = 1 on "
-                "each, and restart its replication I/O thread."
-            )
-        return Quorum(min(k, replicas), replicas, is_fixed=self.is_quorum_fixed())
+        replicas = int(self._semi_sync().get("clients", 0))
+        status = self._visible_replication(self.leader_url)
+        if status:
+            self._refuse_replica(status, has_replicas=replicas > 0)
+        if status is None or not replicas:
+            self._refuse_unprepared()
+        k = min(self.configured_quorum(), replicas)
+        return Quorum(k, replicas, is_fixed=self.is_quorum_fixed())
 
     def configured_quorum(self) -> int:
         # The product of a count and a switch, or the switch alone.
@@ -187,19 +228,16 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     def _refuse_other_topologies(self) -> None:
         query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN %s"
-        for name, value in self._ask(self.leader_url, query, tuple(OTHER_TOPOLOGIES)):
+        for name, value in self._ask(self.leader_url, query, tuple(CLUSTERS)):
             if value not in {None, "", "OFF"}:
                 raise ClusterError(
-                    f"{self.leader_url} is a member of a {OTHER_TOPOLOGIES[name]} cluster, which "
-                    "has no write quorum to choose. Only semi-synchronous replication can be "
-                    "measured."
+                    f"{self.leader_url} is a member of a {CLUSTERS[name]} cluster, which "
+                    "has no write quorum to choose. Use `quorumeter drill` to measure its "
+                    "failovers."
                 )
 
-    def _refuse_replica(self, *, has_replicas: bool) -> None:
+    def _refuse_replica(self, status: Mapping[str, Any], *, has_replicas: bool) -> None:
         """Refuse a server that replicates; a former replica keeps its status after a failover."""
-        status = self._replication(self.leader_url)
-        if not status:
-            return
         if not has_replicas:
             raise ClusterError(
                 f"{self.leader_url} is a replica. Use the URL of its {self.engine.leader_noun}."
@@ -212,8 +250,13 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             )
 
     @abstractmethod
+    def _missing_admin_privilege(self) -> str:
+        """Return the privilege that the user lacks to change k; "" if none."""
+
     def why_fixed(self) -> str:
-        """Return the privilege that the user lacks to change k, as a clause; "" if none."""
+        if privilege := self._missing_admin_privilege():
+            return f"the user lacks the privilege to change it (GRANT {privilege} ON *.*)"
+        return ""
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
@@ -256,13 +299,12 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         try:
             self._ask(self.leader_url, statement)
         except ClusterError as problem:
-            reason = problem.__cause__
-            return bool(reason and reason.args and reason.args[0] in DENIED)
+            return error_code(problem) in DENIED
         return False
 
 
 def _is_replicating(status: Mapping[str, object]) -> bool:
-    return bool(status) and {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}
+    return {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}
 
 
 def quoted_account(account: str) -> str:

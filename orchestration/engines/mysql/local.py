@@ -88,7 +88,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             "max-connections": 300,
             **self._own_options(),
             # `apply_quorum` turns the leader into a source.
-            **semisync.parameters(self.policy(0), is_source=False),
+            **semisync.parameters(self.policy(0)),
         }
         words = [f"--{name}={value}" for name, value in options.items()]
         return [self.program, "--no-defaults", *words]

@@ -80,12 +80,11 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
 
 
 class AttachedMariadb(MariadbQueries, AttachedSemiSync):
-    def why_fixed(self) -> str:
+    monitor_privilege = "REPLICA MONITOR"
+
+    def _missing_admin_privilege(self) -> str:
         """Tested by listing the replicas, which requires the same privilege as changing k."""
-        may_not = (
-            "the user lacks the privilege to change it (GRANT REPLICATION MASTER ADMIN ON *.*)"
-        )
-        return may_not if self._is_denied("SHOW SLAVE HOSTS") else ""
+        return "REPLICATION MASTER ADMIN" if self._is_denied("SHOW SLAVE HOSTS") else ""
 
     def _refuse_filter(self) -> None:
         # This requires BINLOG MONITOR. Without that privilege, `make_place` detects a filter.

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.base.cluster import by_location
 from orchestration.engines.mysql.attached import AttachedSemiSync
+from orchestration.engines.mysql.dialect import Dialect
 from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
-from orchestration.engines.mysql.queries import SemiSyncQueries
-from orchestration.errors import ClusterError
+from orchestration.engines.mysql.queries import SemiSyncQueries, with_mariadb_names
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -32,23 +32,11 @@ class MysqlQueries(SemiSyncQueries):
 
     def _settings_for(self, k: int) -> dict[str, int]:
         switches = self._ask(self.leader_url, SWITCHES)
-        if not switches:
-            raise ClusterError(
-                f"Semi-synchronous replication is not installed on {self.leader_url}. Install "
-                "the plugin rpl_semi_sync_source on the source, and rpl_semi_sync_replica on "
-                "its replicas."
-            )
-        switch = switches[0][0]
-        count = "rpl_semi_sync_source_wait_for_replica_count"
-        if "master" in switch:
-            count = "rpl_semi_sync_master_wait_for_slave_count"
-        return {count: k, switch: 1} if k else {switch: 0}
+        dialect = Dialect(has_old_names=any("master" in name for name, _ in switches))
+        return {dialect.count: k, dialect.switch: 1} if k else {dialect.switch: 0}
 
     def _replication(self, url: str) -> dict[str, Any]:
-        return {
-            name.replace("Replica_", "Slave_").replace("Source_", "Master_"): value
-            for name, value in self._show(url, "REPLICA STATUS", "SLAVE STATUS").items()
-        }
+        return with_mariadb_names(self._show(url, "REPLICA STATUS", "SLAVE STATUS"))
 
 
 # --------------------------------------------------------------------------------------------------
@@ -124,15 +112,17 @@ class AttachedMysql(MysqlQueries, AttachedSemiSync):
     """An existing deployment with semi-synchronous replication, with or without GTIDs."""
 
     settings_of_k = 2
+    monitor_privilege = "REPLICATION CLIENT"
 
-    def why_fixed(self) -> str:
-        """Tested with an invalid value, because the server checks the privilege first."""
-        (switch,) = self._settings_for(0)
-        may_not = (
-            "the user lacks the privilege to change it (GRANT SYSTEM_VARIABLES_ADMIN ON *.*, or "
-            "SUPER in MySQL 5.7)"
-        )
-        return may_not if self._is_denied(f"SET GLOBAL {switch} = 'neither'") else ""
+    def _missing_admin_privilege(self) -> str:
+        """Tested with an invalid value, because the server checks the privilege first.
+
+        This variable needs the same privilege as k, and exists without the plugin.
+        """
+        if not self._is_denied("SET GLOBAL slow_query_log = 'neither'"):
+            return ""
+        is_old = self.revealed().settings["version"].startswith("5.")
+        return "SUPER" if is_old else "SYSTEM_VARIABLES_ADMIN"
 
     def _applied(self, url: str) -> int:
         if self._ask(self.leader_url, "SELECT @@global.gtid_mode") != [("ON",)]:

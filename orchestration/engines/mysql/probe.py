@@ -16,7 +16,13 @@ from orchestration.engines.address import join_host
 from orchestration.engines.engine import Engine
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import resolve
-from orchestration.engines.mysql.revealed import reveal
+from orchestration.engines.mysql.dialect import dialect_seen
+from orchestration.engines.mysql.revealed import (
+    FLUSH_SETTINGS,
+    configured_k,
+    other_replication,
+    reveal,
+)
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -42,13 +48,6 @@ Rows = list[tuple[Any, ...]]
 
 # super_read_only implies read_only. A replica on shared storage may set only innodb_read_only.
 _IDENTITY: Final = "SELECT @@hostname, @@port, @@server_id, @@read_only, @@innodb_read_only"
-_SEMI_SYNC: Final = "Variable_name RLIKE '^[Rr]pl_semi_sync_(master|source)_({})$'"
-_SEMI_SYNC_SETTINGS: Final = "enabled|timeout|wait_point|wait_for_(slave|replica)_count"
-# These replicate in ways that the semi-synchronous settings do not describe.
-_OTHER_REPLICATION: Final = (
-    "Variable_name IN ('wsrep_on', 'group_replication_group_name', 'aurora_version')"
-)
-_FLUSH_SETTINGS: Final = "Variable_name IN ('sync_binlog', 'innodb_flush_log_at_trx_commit')"
 _NO_SUCH_TABLE: Final = 1_146
 _DENIED: Final = frozenset({1_044, 1_142})
 _READ_ONLY: Final = frozenset({1_290, 1_792, 1_836, 1_874})
@@ -87,33 +86,25 @@ class MysqlSession:
         self._client._read_timeout = RESPONSE_TIMEOUT_S  # type: ignore[attr-defined]  # noqa: SLF001
 
     def describe(self) -> ServerInfo:
-        ((version,),) = self._select("SELECT version()")
-        engine, name = (MARIADB, "MariaDB") if "MariaDB" in version else (MYSQL, "MySQL")
-        show = "SHOW GLOBAL VARIABLES WHERE"
-        semi_sync = self._select(f"{show} {_SEMI_SYNC.format(_SEMI_SYNC_SETTINGS)}")
-        if any(value == "ON" for _, value in semi_sync):
-            # This is OFF if a timeout has made replication asynchronous.
-            semi_sync += self._select(f"SHOW GLOBAL STATUS WHERE {_SEMI_SYNC.format('status')}")
+        revealed = reveal(self._select)
+        settings, dialect = revealed.settings, dialect_seen(revealed.settings)
+        engine, product = (MARIADB, "MariaDB") if dialect.is_mariadb else (MYSQL, "MySQL")
+        replication: Replication | None = "semi-synchronous" if revealed.quorum else "asynchronous"
+        if other := other_replication(settings):
+            replication, durability = None, [other]
+        elif configured_k(settings):
+            names = [name for name in settings if name.startswith((dialect.source, dialect.status))]
+            durability = [f"{name} = {settings[name]}" for name in names]
         else:
-            semi_sync = [("semi-synchronous replication", "OFF")]
-        settings = semi_sync + self._select(f"{show} {_FLUSH_SETTINGS}")
-        durability = ", ".join(f"{setting} = {value}" for setting, value in settings)
-        product = f"{name} {version.partition('-')[0]}"
-        encryption = safety.describe_encryption(self._connector)
-        replication: Replication | None = (
-            "semi-synchronous" if semi_sync[-1][1] == "ON" else "asynchronous"
-        )
-        if any(
-            value not in {"", "OFF"} for _, value in self._select(f"{show} {_OTHER_REPLICATION}")
-        ):
-            replication = None
+            durability = ["semi-synchronous replication = OFF"]
+        durability += [f"{name} = {settings[name]}" for name in FLUSH_SETTINGS if name in settings]
         return ServerInfo(
             engine.name,
-            product,
-            durability,
-            caveat=encryption,
+            f"{product} {settings['version'].partition('-')[0]}",
+            ", ".join(durability),
+            caveat=safety.describe_encryption(self._connector),
             replication=replication,
-            revealed=reveal(self._select),
+            revealed=revealed,
         )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:

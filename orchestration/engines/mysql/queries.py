@@ -125,15 +125,14 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
     def _replication(self, url: str) -> dict[str, Any]:
         """Return a server's replication status, with MariaDB's column names; empty for none."""
 
-    def _show(self, url: str, what: str, older: str) -> dict[str, Any]:
-        """The first row of a SHOW statement, in the older words if the server needs them."""
+    def _show(self, url: str, what: str, *other_spellings: str) -> dict[str, Any]:
+        """The first row of a SHOW statement, in the first spelling that the server knows."""
         try:
-            rows = self._ask_by_name(url, f"SHOW {what}")
+            return next(iter(self._ask_by_name(url, f"SHOW {what}")), {})
         except ClusterError as problem:
-            if problem.__cause__ is None or problem.__cause__.args[:1] != (PARSE_ERROR,):
+            if not other_spellings or error_code(problem) != PARSE_ERROR:
                 raise
-            rows = self._ask_by_name(url, f"SHOW {older}")
-        return next(iter(rows), {})
+        return self._show(url, *other_spellings)
 
     def _semi_sync(self) -> dict[str, str]:
         """The primary's status variables on its waits, by the end of their names: "no_tx"."""
@@ -181,3 +180,16 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
             except ValueError as problem:
                 raise UsageError(f"{problem}.") from problem
         return self._connectors[login]
+
+
+def error_code(problem: ClusterError) -> object:
+    """Return the number of the server's error that made a query fail, if any."""
+    cause = problem.__cause__
+    return cause.args[0] if cause and cause.args else None
+
+
+def with_mariadb_names(status: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        name.replace("Replica_", "Slave_").replace("Source_", "Master_"): value
+        for name, value in status.items()
+    }

@@ -1,25 +1,67 @@
-"""What MySQL and MariaDB reveal about replication. Their servers share no identifier."""
+"""What MySQL and MariaDB reveal about replication to a user without privileges."""
 
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+import re
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from orchestration.engines.mysql.dialect import dialect_seen
 from orchestration.engines.revealed import Revealed
-from orchestration.errors import ClusterError
 
-_SHOW: Final = (
-    "SHOW GLOBAL {} WHERE Variable_name RLIKE "
-    "'^[Rr]pl_semi_sync_(master|source)_(status|clients|wait_for_(slave|replica)_count)$'"
+# Each of these variables is set on a server that replicates in another way.
+CLUSTERS: Final = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
+_OTHER_REPLICATION: Final = {**CLUSTERS, "aurora_version": "Aurora's replication"}
+FLUSH_SETTINGS: Final = ("innodb_flush_log_at_trx_commit", "sync_binlog")
+_SETTINGS: Final = (
+    "rpl_semi_sync_(master|source)_(enabled|timeout|wait_point|wait_for_(slave|replica)_count)",
+    "Rpl_semi_sync_(master|source)_(status|clients)",
+    "rpl_semi_sync_(slave|replica)_enabled",
+    "version",
+    *FLUSH_SETTINGS,
+    *_OTHER_REPLICATION,
 )
+# MySQL's set of GTIDs names every former source.
+_WITH_UUIDS: Final = ("server_uuid", "gtid_executed", "wsrep_cluster_state_uuid")
+_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+# MariaDB's server_uid is a hash of the MAC address and the port, which containers can share.
+_MARIADB_ID: Final = ("server_uid", "hostname", "server_id")
+_IDS: Final = (*_WITH_UUIDS, *_MARIADB_ID)
 
 
 def reveal(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> Revealed:
-    """An ordinary user sees only semi-synchronous replicas, so nothing is known without one."""
-    with suppress(ClusterError):
-        rows = [*rows_of(_SHOW.format("STATUS")), *rows_of(_SHOW.format("VARIABLES"))]
-        values = {name.rpartition("_")[2]: value for name, value in rows}
-        if followers := int(values.get("clients", 0)):
-            # The status is OFF after a timeout, too. MariaDB has no count.
-            quorum = int(values.get("count", 1)) if values.get("status") == "ON" else 0
-            return Revealed(quorum=quorum, followers=followers)
-    return Revealed()
+    wanted = f"WHERE Variable_name RLIKE '^({'|'.join([*_SETTINGS, *_IDS])})$'"
+    rows = [*rows_of(f"SHOW GLOBAL VARIABLES {wanted}"), *rows_of(f"SHOW GLOBAL STATUS {wanted}")]
+    values = {name: str(value) for name, value in rows if value}
+    settings = {name: value for name, value in values.items() if name not in _IDS}
+    if other_replication(settings):
+        return Revealed(member_ids=_member_ids(values), settings=settings)
+    dialect = dialect_seen(settings)
+    # The status is OFF after a timeout, too.
+    is_waiting = settings.get(dialect.status) == "ON"
+    return Revealed(
+        quorum=configured_k(settings) if is_waiting else 0,
+        # Asynchronous replicas are not visible, so 0 does not mean that there are none.
+        followers=int(settings.get(dialect.clients, 0)) or None,
+        member_ids=_member_ids(values),
+        settings=settings,
+    )
+
+
+def configured_k(settings: Mapping[str, str]) -> int:
+    dialect = dialect_seen(settings)
+    return int(settings.get(dialect.count, 1)) if settings.get(dialect.switch) == "ON" else 0
+
+
+def other_replication(settings: Mapping[str, str]) -> str:
+    """Return the name of what replicates instead of a source and its replicas, or ""."""
+    for variable, name in _OTHER_REPLICATION.items():
+        if settings.get(variable, "OFF") != "OFF":
+            return name
+    return ""
+
+
+def _member_ids(values: Mapping[str, str]) -> tuple[str, ...]:
+    uuids = _UUID.findall(" ".join(values.get(name, "") for name in _WITH_UUIDS))
+    ids = {uuid for uuid in uuids if uuid.strip("0-")}
+    if all(name in values for name in _MARIADB_ID):
+        ids.add(" ".join(values[name] for name in _MARIADB_ID))
+    return tuple(sorted(ids))

@@ -1,8 +1,14 @@
-"""MySQL and MariaDB: semi-synchronous replication."""
+"""MySQL and MariaDB: semi-synchronous replication.
 
-from dataclasses import dataclass, replace
+Only the source has the switch on, so a failover must move it. Leaving it on everywhere does not
+work. A replica then stops applying transactions until the timeout, and falls back to asynchronous
+replication. Once promoted, it stays so until writes pause for a round trip.
+"""
 
-from orchestration.engines.engine import Engine
+from collections.abc import Iterator, Mapping
+
+from orchestration.engines.mysql.dialect import Dialect, dialect_of, dialect_seen
+from orchestration.engines.mysql.revealed import configured_k, other_replication
 from orchestration.engines.runbook import (
     Policy,
     Runbook,
@@ -11,205 +17,314 @@ from orchestration.engines.runbook import (
     if_too_few,
     reach_followers,
 )
+from orchestration.text import count, exact
 
 DEFAULT_TIMEOUT_MS = 10_000
 LONGEST_TIMEOUT_MS = 2**32 - 1
 SYNC_SETTINGS = ("sync_binlog", "innodb_flush_log_at_trx_commit", "sync_relay_log")
-SYNC_VALUES = {"memory": (0, 2, 0), "fsync": (1, 1, 1)}
+SYNC_VALUES = {"memory": ("0", "2", "0"), "fsync": ("1", "1", "1")}
+# A replica that is never promoted must not be the only one to acknowledge a commit.
+EVERY_SERVER = "On every server, except replicas that you would never promote"
 
 
-@dataclass(frozen=True, slots=True)
-class Dialect:
-    """The names and statements in which the two servers differ.
-
-    Attributes:
-        source: the prefix of the variables of the server that takes writes.
-        replica: the prefix of the variables of its replicas.
-        replica_count: the variable for k; empty if a commit waits for at most one replica.
-        logs_by_default: whether a server has a binary log unless it is disabled.
-        prerequisites: settings without which the others have no effect, or a failover fails.
-        prerequisites_text: sentences on when they apply.
-        catch_up: has a replica apply all that it has received, and shows its GTID position.
-    """
-
-    source: str
-    replica: str
-    replica_count: str
-    logs_by_default: bool
-    prerequisites: dict[str, str | int]
-    prerequisites_text: str
-    keyword: str
-    catch_up: str
-    catch_up_text: str
-    change_source: str
-
-
-MYSQL_DIALECT = Dialect(
-    source="rpl_semi_sync_source",
-    replica="rpl_semi_sync_replica",
-    replica_count="rpl_semi_sync_source_wait_for_replica_count",
-    logs_by_default=True,
-    prerequisites={"plugin_load_add": "semisync_source.so;semisync_replica.so"},
-    prerequisites_text=(
-        "These names require MySQL 8.0.26 or later. Omit the first setting if both plugins are "
-        "already installed."
-    ),
-    keyword="REPLICA",
-    catch_up="STOP REPLICA IO_THREAD;\n"
-    "SELECT WAIT_FOR_EXECUTED_GTID_SET(RECEIVED_TRANSACTION_SET)\n"
-    "  FROM performance_schema.replication_connection_status;\n"
-    "SELECT @@global.gtid_executed;",
-    catch_up_text="have it apply everything that it has received.",
-    change_source="CHANGE REPLICATION SOURCE TO SOURCE_HOST = 'NEW_HOST', SOURCE_PORT = NEW_PORT;",
-)
-MARIADB_DIALECT = Dialect(
-    source="rpl_semi_sync_master",
-    replica="rpl_semi_sync_slave",
-    replica_count="",
-    logs_by_default=False,
-    prerequisites={"log_slave_updates": 1},
-    prerequisites_text=(
-        "A replica needs a binary log to be promoted. Omit `log_bin` if it is already set."
-    ),
-    keyword="SLAVE",
-    catch_up="STOP SLAVE IO_THREAD;\nSHOW SLAVE STATUS;\nSELECT @@gtid_slave_pos;",
-    catch_up_text="repeat this until the last result equals `Gtid_IO_Pos` in the status.",
-    change_source="CHANGE MASTER TO MASTER_HOST = 'NEW_HOST', MASTER_PORT = NEW_PORT;",
-)
-
-
-def dialect_of(engine: Engine) -> Dialect:
-    is_mysql = f"{MYSQL_DIALECT.source}_timeout" in engine.settings
-    return MYSQL_DIALECT if is_mysql else MARIADB_DIALECT
-
-
-def parameters(policy: Policy, *, is_source: bool) -> dict[str, str | int]:
-    """The server options of the source, or of a replica.
-
-    A replica has all settings of a source except the switch. With the switch on, it would wait for
-    replicas of its own each time it applies a transaction.
-    """
+def parameters(policy: Policy) -> dict[str, str]:
+    """Return the options with which a server can take either role. Its switch is off."""
     dialect = dialect_of(policy.engine)
+    options = {f"{dialect.replica}_enabled": "1", **_measured_settings(policy, dialect)}
+    if dialect.is_mariadb:
+        return {"log_slave_updates": "1", **options}
+    return {"plugin_load_add": "semisync_source.so;semisync_replica.so", **options}
+
+
+def _measured_settings(policy: Policy, dialect: Dialect) -> dict[str, str]:
     return {
-        **dialect.prerequisites,
-        # A source has a binary log already, and must keep its name.
-        **({} if dialect.logs_by_default or is_source else {"log_bin": "binlog"}),
-        f"{dialect.source}_enabled": int(is_source and policy.k > 0),
-        f"{dialect.replica}_enabled": 1,
-        **({dialect.replica_count: max(policy.k, 1)} if dialect.replica_count else {}),
+        **dialect.count_for(policy.k),
         **{name: policy.setting(name) for name in policy.engine.settings},
         **dict(zip(SYNC_SETTINGS, SYNC_VALUES[policy.ack], strict=True)),
     }
 
 
+def _shared_settings(policy: Policy, dialect: Dialect) -> dict[str, str]:
+    """Return what the change sets on every server. An existing cluster keeps all else."""
+    if not policy.k:
+        return {}
+    if policy.is_existing:
+        return dialect.count_for(policy.k)
+    timeout_ms = max(int(policy.setting(dialect.timeout)), DEFAULT_TIMEOUT_MS)
+    return _measured_settings(policy, dialect) | {dialect.timeout: str(timeout_ms)}
+
+
 def runbook(policy: Policy) -> Runbook:
-    dialect, source = dialect_of(policy.engine), policy.engine.leader_noun
-    timeout = f"{dialect.source}_timeout"
-    measured_ms = int(policy.setting(timeout))
-    timeout_ms = max(measured_ms, DEFAULT_TIMEOUT_MS)
-    policy = replace(policy, settings={**policy.settings, timeout: str(timeout_ms)})
-    if timeout_ms == LONGEST_TIMEOUT_MS:
-        too_few = f"{if_too_few(policy)}, commits block until a replica returns."
-        conditions = [f"The guarantee holds until `{timeout}` expires, which takes 49 days."]
-    else:
-        too_few = (
-            f"{if_too_few(policy)}, commits block for {timeout_ms // 1_000} s. Then "
-            "replication becomes asynchronous, and commits succeed without an error."
-        )
-        conditions = [
-            (
-                f"The guarantee holds only until `{timeout}` expires. A {source} that is "
-                f"partitioned for more than {timeout_ms // 1_000} s acknowledges commits that "
-                "no replica has, and a failover loses them. To block instead, set the "
-                f"timeout to {LONGEST_TIMEOUT_MS}."
-            )
-        ]
-    if policy.setting(f"{dialect.source}_wait_point") == "AFTER_COMMIT":
-        conditions.append("Other sessions can read a commit that a failover later loses.")
-    status = dialect.source.capitalize()
-    expected = f"`{status}_status` must be `ON`, and `{status}_clients` at least {policy.k}."
+    seen = policy.now.settings
+    if other := other_replication(seen):
+        return Runbook(title=f"Keep {other}", now=f"The cluster uses {other}.", configuration=())
+    dialect = dialect_seen(seen) if seen else dialect_of(policy.engine)
+    if not policy.k:
+        return _asynchronous(policy, dialect)
+    source, planned = policy.engine.leader_noun, seen | _shared_settings(policy, dialect)
     return Runbook(
-        configuration=(
+        title=_title(policy),
+        now=_now(policy, dialect),
+        configuration=() if _is_in_force(policy) else tuple(_change(policy, dialect)),
+        verification=_verification(policy, dialect),
+        rollback=tuple(_undo(policy, dialect)),
+        emergency=(
             Step(
-                "On every replica, add this to `my.cnf`, and restart the server. "
-                + dialect.prerequisites_text,
-                _option_file(parameters(policy, is_source=False)),
-                "ini",
+                f"On the {source}, release the waiting commits. A failover can then lose writes.",
+                f"SET GLOBAL {dialect.switch} = OFF;",
+                "sql",
             ),
             Step(
-                f"Then add this to `my.cnf` on the {source}, and restart it.",
-                _option_file(parameters(policy, is_source=True)),
-                "ini",
-            ),
-        ),
-        verification=(
-            Step(
-                f"On the {source}, read the status. "
-                + (expected if policy.k else f"`{status}_status` must be `OFF`."),
-                "SHOW GLOBAL STATUS\n"
-                f"  WHERE Variable_name IN ('{status}_status', '{status}_clients');",
+                f"On the {source}, run this once the replicas have caught up, also after a "
+                "timeout. Under steady load, commits may not resume waiting by themselves.",
+                f"SET GLOBAL {dialect.switch} = OFF;\nSET GLOBAL {dialect.switch} = ON;",
                 "sql",
             ),
         ),
-        conditions=tuple(conditions),
-        too_few=too_few,
-        failover=_failover(policy, dialect),
-        rollback=(
-            Step(f"Remove the lines from `my.cnf` and restart each server, the {source} first."),
+        after_failover=" ".join(_after_failover(policy, dialect, planned)),
+        too_few=(
+            f"{if_too_few(policy)}, commits {_blocking(dialect, planned)}. Blocked commits fill "
+            "the application's pool, which stops its reads too."
         ),
-        untested=(f"the default timeout of 10 s (the runs used {measured_ms // 1_000} s)",)
-        * (measured_ms != timeout_ms),
-        attach_notes=(
-            (
-                "Also pass the URL of every replica with `--follower`, so that its settings can be "
-                "checked."
+        loss_causes=(
+            f"Either `{dialect.timeout}` expired before the failover, or the promoted replica had "
+            "not received and applied every acknowledged commit."
+        ),
+        conditions=tuple(_conditions(dialect, planned)),
+        failover=() if policy.is_existing else _failover(policy, dialect),
+        untested=tuple(_untested(policy, dialect)),
+        attach_notes=("Also pass the URL of every replica with `--follower`.",),
+    )
+
+
+def _asynchronous(policy: Policy, dialect: Dialect) -> Runbook:
+    title, change = "Keep asynchronous replication", []
+    if not policy.now.settings:
+        title = "Use asynchronous replication"
+        change = [Step(f"Leave `{dialect.switch}` off, which is the default.")]
+    elif not _is_in_force(policy):
+        title = "Turn off semi-synchronous replication"
+        change = [_set_switch(policy, dialect, "OFF")]
+    return Runbook(
+        title=title,
+        now=_now(policy, dialect),
+        configuration=tuple(change),
+        rollback=tuple(_undo(policy, dialect)) if policy.now.settings else (),
+        failover=() if policy.is_existing else _failover(policy, dialect),
+    )
+
+
+# --- statements about the cluster -----------------------------------------------------------------
+
+
+def _is_in_force(policy: Policy) -> bool:
+    now = policy.now
+    return now.quorum == policy.k and (not now.settings or configured_k(now.settings) == policy.k)
+
+
+def _has_fallen_back(policy: Policy) -> bool:
+    now = policy.now
+    return bool(now.settings) and now.quorum == 0 < configured_k(now.settings)
+
+
+def _title(policy: Policy) -> str:
+    if _is_in_force(policy):
+        return "Keep semi-synchronous replication"
+    if policy.now.quorum:
+        return f"Wait for {count(policy.k, 'semi-synchronous replica')}"
+    return "Turn on semi-synchronous replication"
+
+
+def _now(policy: Policy, dialect: Dialect) -> str:
+    now = policy.now
+    if now.quorum is None:
+        return ""
+    if now.quorum:
+        replicas = count(now.quorum, "semi-synchronous replica")
+        return f"Commits wait for {replicas} ({now.followers or 0} connected)."
+    if _has_fallen_back(policy):
+        return f"Replication has fallen back to asynchronous, although `{dialect.switch}` is on."
+    return "Commits wait for no replica."
+
+
+def _blocking(dialect: Dialect, settings: Mapping[str, str]) -> str:
+    """Return what commits do without enough replicas, as a predicate."""
+    duration = f"until `{dialect.timeout}` expires (10 s by default)"
+    if dialect.timeout in settings:
+        timeout_ms = int(settings[dialect.timeout])
+        if timeout_ms >= LONGEST_TIMEOUT_MS:
+            return "block until a replica returns"
+        duration = f"for up to {exact(timeout_ms / 1_000)} s"
+    return f"block {duration}, and then succeed unprotected, without an error"
+
+
+def _after_failover(policy: Policy, dialect: Dialect, settings: Mapping[str, str]) -> Iterator[str]:
+    source = policy.engine.leader_noun
+    yield f"Your failover tool must turn on `{dialect.switch}` on each new {source}."
+    if policy.followers == policy.k:
+        yield (
+            f"Too few replicas remain until the old {source} rejoins, so commits "
+            f"{_blocking(dialect, settings)}. Accept that, leave the variable off meanwhile to "
+            "continue unprotected, or add a replica."
+        )
+
+
+def _conditions(dialect: Dialect, settings: Mapping[str, str]) -> Iterator[str]:
+    yield f"This holds only while `{dialect.status}` is `ON`, so monitor it."
+    if settings.get(f"{dialect.source}_wait_point") == "AFTER_COMMIT":
+        yield "With `AFTER_COMMIT`, other sessions can read a commit that no replica has yet."
+
+
+def _untested(policy: Policy, dialect: Dialect) -> Iterator[str]:
+    if not policy.is_existing:
+        measured_ms = int(policy.setting(dialect.timeout))
+        if measured_ms < DEFAULT_TIMEOUT_MS:
+            yield f"the default timeout of 10 s (the runs used {measured_ms // 1_000} s)"
+
+
+# --- steps ----------------------------------------------------------------------------------------
+
+
+def _lasting(dialect: Dialect, text: str, code: str) -> Step:
+    """Return a step whose settings must survive a restart."""
+    if not dialect.can_persist:
+        text += " Set the same in `my.cnf`, for the next restart."
+    return Step(text, code, "sql")
+
+
+def _set_switch(policy: Policy, dialect: Dialect, value: str) -> Step:
+    text = f"On the {policy.engine.leader_noun}, run this."
+    if value == "OFF":
+        text += " Make sure that your failover tool no longer turns it on."
+    return _lasting(dialect, text, dialect.assign({dialect.switch: value}))
+
+
+def _start_waiting(dialect: Dialect) -> str:
+    """Setting the switch to ON does not end a fallback unless it was OFF."""
+    return f"SET GLOBAL {dialect.switch} = OFF;\n{dialect.assign({dialect.switch: 'ON'})}"
+
+
+def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
+    source, shared = policy.engine.leader_noun, _shared_settings(policy, dialect)
+    yield _lasting(
+        dialect, f"{EVERY_SERVER}, prepare for both roles. No restart is needed.", dialect.prepare()
+    )
+    if dialect.can_persist:
+        yield Step(
+            f"{EVERY_SERVER}, add this to `my.cnf`. After a restart, a replica can connect before "
+            "`SET PERSIST` takes effect, and then acknowledges nothing.",
+            f"[mysqld]\nloose_{dialect.replica}_enabled = ON",
+            "ini",
+        )
+    if (policy.now.followers or 0) < max(policy.followers, policy.k):
+        yield Step("On each of those replicas in turn, reconnect.", dialect.reconnect, "sql")
+    if not policy.now.settings:
+        names = ",\n  ".join(f"'{name}'" for name in (dialect.switch, *shared))
+        yield Step(
+            "On every server, print the present values, and save them for Undo.",
+            f"SHOW GLOBAL VARIABLES WHERE Variable_name IN (\n  {names});",
+            "sql",
+        )
+    if shared:
+        yield _lasting(dialect, f"{EVERY_SERVER}, run this.", dialect.assign(shared))
+    turn_on = dialect.assign({dialect.switch: "ON"})
+    yield _lasting(
+        dialect,
+        f"On the {source}, run this once the status `{dialect.clients}` is at least {policy.k}.",
+        _start_waiting(dialect) if _has_fallen_back(policy) else turn_on,
+    )
+    yield _lasting(
+        dialect,
+        f"Make your failover tool run this on a new {source}, before it accepts writes.",
+        _start_waiting(dialect),
+    )
+    yield _lasting(
+        dialect,
+        f"Make it run this on a former {source}, before that rejoins. With the variable on, a "
+        f"replica stops applying transactions until `{dialect.timeout}` expires.",
+        dialect.assign({dialect.switch: "OFF"}),
+    )
+
+
+def _verification(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
+    source, replicas = policy.engine.leader_noun, max(policy.followers, policy.k)
+    has_count = dict.fromkeys(dialect.count_for(policy.k), f"= {policy.k}")
+    is_on = "= 'ON'"
+    return (
+        Step(
+            f"On the {source}, run this now and after each failover. It reports an error unless "
+            f"commits wait, and {count(replicas, 'replica')} can acknowledge them.",
+            dialect.check({dialect.status: is_on, dialect.clients: f">= {replicas}", **has_count}),
+            "sql",
+        ),
+        Step(
+            "On each replica that you would promote, run this. It reports an error unless the "
+            f"replica acknowledges commits, and has the settings that a {source} needs.",
+            dialect.check(
+                {f"{dialect.replica.capitalize()}_status": is_on, "log_bin": is_on, **has_count}
             ),
+            "sql",
         ),
     )
 
 
-def _option_file(options: dict[str, str | int]) -> str:
-    return "\n".join(["[mysqld]", *(f"{name} = {value}" for name, value in options.items())])
+def _undo(policy: Policy, dialect: Dialect) -> Iterator[Step]:
+    if not policy.now.settings:
+        if not _is_in_force(policy):
+            yield Step(
+                "Set the saved values in the same way, and remove the statements from your "
+                f"failover tool. `{dialect.switch}` belongs to whichever server is the "
+                f"{policy.engine.leader_noun} by then."
+            )
+        return
+    seen = [reading.settings for reading in policy.readings if reading.settings]
+    different = [settings for settings in seen if configured_k(settings) != policy.k]
+    if not different:
+        return
+    before = different[-1]
+    yield _set_switch(policy, dialect, "ON" if configured_k(before) else "OFF")
+    former_count = dialect.count_for(int(before.get(dialect_seen(before).count, 1)))
+    if policy.k and former_count != dialect.count_for(policy.k):
+        yield _lasting(dialect, f"{EVERY_SERVER}, run this.", dialect.assign(former_count))
+    if not configured_k(before):
+        yield Step("The servers stay prepared for both roles, which makes no commit wait.")
 
 
 def _failover(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
     source, keyword = policy.engine.leader_noun, dialect.keyword
-    switch = f"SET GLOBAL {dialect.source}_enabled"
-    steps = (
+    if dialect.is_mariadb:
+        how = "repeat this until the last result equals `Gtid_IO_Pos` in the status"
+        catch_up = "SHOW SLAVE STATUS;\nSELECT @@gtid_slave_pos;"
+        repoint = "CHANGE MASTER TO MASTER_HOST = 'NEW_HOST', MASTER_PORT = NEW_PORT;"
+    else:
+        how = "have it apply everything that it has received"
+        catch_up = (
+            "SELECT WAIT_FOR_EXECUTED_GTID_SET(RECEIVED_TRANSACTION_SET)\n"
+            "  FROM performance_schema.replication_connection_status;\n"
+            "SELECT @@global.gtid_executed;"
+        )
+        repoint = "CHANGE REPLICATION SOURCE TO SOURCE_HOST = 'NEW_HOST', SOURCE_PORT = NEW_PORT;"
+    promote = [f"STOP {keyword};", f"RESET {keyword} ALL;"]
+    if policy.k:
+        promote.append(_start_waiting(dialect))
+    return (
         fence_old_leader(policy),
         Step(
-            f"{reach_followers(policy)} These steps require replication with GTIDs. Do not restart "
-            "a replica now, because it can discard transactions that it has not applied yet. On "
-            f"each reachable replica, {dialect.catch_up_text}",
-            dialect.catch_up,
+            f"{reach_followers(policy)} These steps require GTIDs, and replicas that log what they "
+            f"apply. On each reachable replica, without restarting it, {how}.",
+            f"STOP {keyword} IO_THREAD;\n{catch_up}",
             "sql",
         ),
-        Step(
-            (
-                "Promote the replica whose GTID position (the last result) includes the "
-                f"transactions of all other replicas. Then add the {source}'s lines to its "
-                "`my.cnf`, because `SET GLOBAL` does not persist across a restart."
-            ),
-            f"STOP {keyword};\nRESET {keyword} ALL;\n{switch} = {min(policy.k, 1)};\n"
-            "SET GLOBAL read_only = OFF;",
-            "sql",
+        _lasting(
+            dialect,
+            "Promote the replica whose GTID position (the last result) includes the transactions "
+            "of all other replicas.",
+            "\n".join([*promote, "SET GLOBAL read_only = OFF;"]),
         ),
         Step(
-            (
-                f"Point each remaining replica at the new {source}. Replace NEW_HOST and NEW_PORT "
-                "with its address."
-            ),
-            f"STOP {keyword};\n{dialect.change_source}\nSTART {keyword};",
+            f"Point each remaining replica at the new {source}. Replace NEW_HOST and NEW_PORT "
+            "with its address.",
+            f"STOP {keyword};\n{repoint}\nSTART {keyword};",
             "sql",
         ),
     )
-    unblock = Step(
-        (
-            f"If too few replicas are left, commits on the new {source} block until the timeout. "
-            f"To accept commits without a replica immediately, run this on the new {source}. Set "
-            "the variable to 1 again once the replicas are back."
-        ),
-        f"{switch} = 0;",
-        "sql",
-    )
-    return (*steps, unblock) if policy.k else steps

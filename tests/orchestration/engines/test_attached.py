@@ -695,7 +695,7 @@ def test_suggested_grant_quotes_the_user(theirs):
         check = cluster.quorum if is_postgres else cluster.examine
         with pytest.raises(ClusterError, match="GRANT") as refused:
             check()
-        grant = re.search(r"GRANT .*(?=\.$)", str(refused.value))[0]
+        grant = re.search(r"(?m)GRANT .*(?=[.;]$)", str(refused.value))[0]
         theirs._ask(theirs.leader_url, grant)
         assert grant.endswith(f" TO {user}")
     finally:

@@ -1,27 +1,64 @@
-"""The memos for MySQL and MariaDB, pasted into my.cnf and into the servers' own clients."""
+"""The memos for MySQL and MariaDB, pasted into the servers' own clients."""
 
 import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
+from orchestration.engines.identity import Relation, identify
+from orchestration.engines.mysql.dialect import dialect_of
 from orchestration.engines.mysql.mariadb import number_of
 from orchestration.engines.mysql.mysql import count_of
+from orchestration.engines.mysql.runbook import LONGEST_TIMEOUT_MS
+from orchestration.engines.probe import probe_class
+from orchestration.engines.runbook import Policy, runbook_of
 from orchestration.errors import ClusterError
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.owners import GUEST, RIGHTS, admit
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
-from tests.orchestration.engines.runbooks.stock import HOST, SECRET, blocked
+from tests.orchestration.engines.runbooks.semisync import Operator, pastes_of_error
+from tests.orchestration.engines.runbooks.stock import BLOCKED_S, HOST, SECRET, blocked
 
-SETTINGS = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'semi_sync|sync_(binlog|relay_log)$';"
+SETTINGS = """SHOW GLOBAL VARIABLES
+WHERE Variable_name RLIKE 'semi_sync_(source|master)|sync_(binlog|relay_log)$|read_only$';"""
+PROMOTABLE = ("log_bin = binlog", "log_slave_updates = 1")
 
 
-def status(servers, index, memo):
-    """What the verification shows: whether commits wait, and for how many replicas they can."""
-    (query,) = memo.code("Verify")
-    values = {name.rpartition("_")[2]: value for name, value in servers.sql(index, query)}
-    return values["status"], int(values["clients"])
+def operator_of(servers):
+    def add_options(index, lines):
+        with servers.option_file(index).open("a") as file:
+            file.write(lines)
+
+    return Operator(servers.sql, range(len(servers.nodes)), add_options)
+
+
+def add_application(servers):
+    servers.sql(0, f"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{SECRET}';")
+    servers.sql(0, "GRANT ALL ON shop.* TO app;")
+
+
+def described(servers, index=0):
+    """What a drill sees as the application's user."""
+    probe = probe_class(servers.engine)(
+        f"mysql://app@{HOST}:{servers.port(index)}/shop", SECRET, ""
+    )
+    with closing(probe.connect(for_writes=False)) as session:
+        return session.describe()
+
+
+def runbook_after(servers, *readings, k=1):
+    """The runbook from these earlier readings and a new one."""
+    readings = (*readings, described(servers).revealed)
+    cluster = {"engine": servers.engine, "followers": len(servers.nodes) - 1, "is_existing": True}
+    return runbook_of(Policy(k=k, ack="fsync", readings=readings, **cluster))
+
+
+def pastes(steps):
+    return [(step.text, step.code) for step in steps if step.code]
 
 
 def applied(servers, index, script):
@@ -38,58 +75,126 @@ def applied(servers, index, script):
 
 @pytest.mark.parametrize(("engine", "followers", "k"), [("mariadb", 2, 1), ("mysql", 3, 2)])
 def test_memo_works_from_configuration_to_rollback(start_stock, engine, followers, k):
-    servers = start_stock(engine, followers)
-    memo = memo_for(engine, followers=followers, k=k)
-    replicas = range(1, followers + 1)
-    original = servers.sql(0, SETTINGS)
-    files = [servers.option_file(index).read_text() for index in range(followers + 1)]
-    for_replicas, for_source = memo.code("Change")
-    for index in (*replicas, 0):
-        servers.option_file(index).write_text(
-            files[index] + (for_replicas if index else for_source)
-        )
-        servers.reboot(index)
-    wait_until(lambda: status(servers, 0, memo) == ("ON", followers), "all replicas count", 60)
+    servers = start_stock(engine, followers, options=PROMOTABLE)
+    memo, operator = memo_for(engine, followers=followers, k=k), operator_of(servers)
+    replicas, verification = range(1, followers + 1), memo.pastes("Verify")
+    add_application(servers)
+    first = described(servers).revealed
+    assert not operator.verify(verification)
+    operator.apply(memo.pastes("Change"))
+    wait_until(lambda: operator.verify(verification), "all replicas count", 60)
+    other_url = identify(servers.engine, "mysql://proxy", first)
+    direct = identify(servers.engine, servers.leader_url, attach(servers).revealed())
+    assert direct.relation_to(other_url) is Relation.SAME
     # A replica can later follow only a server whose binary log reaches back to its own position.
     servers.write(0, "all up")
     wait_until(lambda: "all up" in servers.contents(servers.url(1)), "the replica has the write")
 
     servers.crash(1)
     servers.write(0, "one down")
-    assert (status(servers, 0, memo)[0], servers.unconfirmed()) == ("ON", 0)
-    assert (
-        "commits block for 10 s. Then replication becomes asynchronous" in memo.results["New risk"]
-    )
+    assert (described(servers).revealed.quorum, servers.unconfirmed()) == (k, 0)
+    assert "commits block for up to 10 s, and then succeed" in memo.results["New risk"]
     servers.shut_down(2)
     began_s = time.monotonic()
     servers.write(0, "two down")
     assert time.monotonic() - began_s >= 9.9
-    assert status(servers, 0, memo)[0] == "OFF"
+    assert "has fallen back" in runbook_after(servers, k=k).now
     servers.boot(2)
-    wait_until(lambda: status(servers, 0, memo)[0] == "ON", "commits wait again", 60)
+    _, on_replica = verification
+    wait_until(lambda: Operator(servers.sql, [2]).verify([on_replica]), "it acknowledges", 60)
+    operator.apply(memo.pastes("If writes block")[1:])
+    wait_until(lambda: not operator.verify(verification[:1]), "Verify misses a replica", 60)
 
     acknowledged = ["all up", "one down", "two down", *(f"key {number}" for number in range(30))]
     servers.write(0, *acknowledged[3:])
+    assert described(servers).revealed.quorum == k
     servers.crash(0)
     servers.boot(1)
-    catch_up, promote, repoint, unblock = memo.code("Failover")
+    catch_up, promote, repoint = memo.code("Failover")
     new = max(replicas, key=lambda index: applied(servers, index, catch_up))
     assert new != 1
     servers.sql(new, promote)
     with blocked(servers.write, new, "after the failover"):
         for index in set(replicas) - {new}:
             servers.sql(index, filled_in(repoint, NEW_HOST=HOST, NEW_PORT=servers.port(new)))
-    assert status(servers, new, memo) == ("ON", followers - 1)
+    last = described(servers, new).revealed
+    assert (last.quorum, last.followers) == (k, followers - 1)
+    if engine == "mysql":  # MariaDB's GTIDs have no unique identifiers
+        assert set(first.member_ids) & set(last.member_ids)
     assert servers.contents(servers.url(new)).keys() == {*acknowledged, "after the failover"}
 
-    servers.crash(1)
-    with blocked(servers.write, new, "too few"):
-        servers.sql(new, unblock)
+    assert "Set the saved values" in memo["Undo"]
+    servers.sql(new, dialect_of(servers.engine).assign(operator.saved[new]))
+    assert described(servers, new).replication == "asynchronous"
 
-    assert "Remove the lines from `my.cnf` and restart" in memo["Undo"]
-    servers.option_file(new).write_text(files[new])
-    servers.reboot(new)
-    assert servers.sql(new, SETTINGS) == original
+
+@pytest.mark.parametrize("engine", ["mariadb", "mysql"])
+def test_existing_pair_is_prepared_changed_and_restored(start_stock, engine):
+    servers = start_stock(engine, followers=1, options=PROMOTABLE)
+    operator, dialect = operator_of(servers), dialect_of(servers.engine)
+    add_application(servers)
+    read_only = "read_only" if dialect.is_mariadb else "super_read_only"
+    servers.sql(1, f"SET GLOBAL {read_only} = ON;")
+    url = f"mysql://app@{HOST}:{servers.port(1)},{HOST}:{servers.port(0)}"
+    for guess in ("mariadb", "mysql"):
+        assert cluster_of(guess, url=url, secret=SECRET).identify() is servers.engine
+    with pytest.raises(ClusterError) as refusal:
+        cluster_of(engine, url=url, secret=SECRET).warning()
+    operator.apply(pastes_of_error(str(refusal.value)))
+    wait_until(lambda: described(servers).revealed.followers, "the replica acknowledges", 60)
+    attach(servers, "app").examine()
+    assert attach(servers, "app").quorum() == (0, 1, False)
+
+    limits = {dialect.timeout: LONGEST_TIMEOUT_MS, **dialect.count_for(2)}
+    operator.apply([("On every server, and in `my.cnf`", dialect.assign(limits))])
+    original, before = servers.sql(0, SETTINGS), described(servers).revealed
+    runbook = runbook_after(servers)
+    assert runbook.title == "Turn on semi-synchronous replication"
+    assert "Too few replicas remain" in runbook.after_failover
+    assert not operator.verify(pastes(runbook.verification))
+    operator.apply(pastes(runbook.configuration))
+    assert servers.sql(1, f"SELECT @@{read_only};") == [["1"]]
+    servers.reboot(0)
+    wait_until(lambda: operator.verify(pastes(runbook.verification)), "it has persisted", 60)
+    assert not runbook_after(servers).rollback
+    runbook = runbook_after(servers, before)
+    assert (runbook.title, runbook.configuration) == ("Keep semi-synchronous replication", ())
+
+    check_switch_stalls_a_replica(servers, operator)
+    check_blocked_commits(servers, runbook)
+    off = runbook_after(servers, k=0)
+    for steps, k in ((off.configuration, 0), (off.rollback, 1), (runbook.rollback, 0)):
+        operator.apply(pastes(steps))
+        assert described(servers).revealed.quorum == k
+    servers.reboot(0)
+    assert servers.sql(0, SETTINGS) == original
+
+
+def check_switch_stalls_a_replica(servers, operator):
+    servers.sql(1, operator.on_promotion)
+    servers.write(0, "first", "second")
+    with blocked(wait_until, lambda: "second" in servers.contents(servers.url(1)), "applied", 60):
+        servers.sql(1, operator.on_demotion)
+
+
+def check_blocked_commits(servers, runbook):
+    assert "block until a replica returns. Blocked commits fill" in runbook.too_few
+    release, resume = runbook.emergency
+    read = "SELECT name FROM quorumeter.kv WHERE name = 'blocked';"
+    servers.sql(1, "STOP REPLICA;")
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            write = pool.submit(servers.write, 0, "blocked")
+            with pytest.raises(TimeoutError):
+                pool.submit(servers.sql, 0, read).result(BLOCKED_S)
+            is_visible = "other sessions can read" in " ".join(runbook.conditions)
+            wait_until(lambda: bool(servers.sql(0, read)) == is_visible, "the wait point shows", 60)
+        finally:
+            servers.sql(0, release.code)
+        write.result()
+    servers.sql(1, "START REPLICA;")
+    servers.sql(0, resume.code)
+    assert described(servers).revealed.quorum == 1
 
 
 def attach(servers, user="quorumeter"):
@@ -103,8 +208,10 @@ def attach(servers, user="quorumeter"):
 )
 def test_attach_refuses_a_binary_log_filter(start_stock, engine, option):
     """Also for a user who has only the documented rights; on MariaDB these hide the filter."""
-    for_replicas, _ = memo_for(engine).code("Change")
-    servers = start_stock(engine, followers=1, options=[for_replicas])
+    servers = start_stock(engine, followers=1)
+    dialect = dialect_of(servers.engine)
+    servers.sql(0, dialect.prepare())
+    servers.sql(1, dialect.prepare() + dialect.reconnect)
     servers.sql(0, "DROP DATABASE quorumeter;")
     admit(servers, RIGHTS[engine], SECRET)
     with servers.option_file(0).open("a") as file:
@@ -120,18 +227,36 @@ def test_attach_refuses_a_binary_log_filter(start_stock, engine, option):
     assert (attach(servers).has_place(), servers.position(servers.leader_url)) == (False, position)
 
 
-def test_attach_refuses_asynchronous_replicas_until_its_remedy_is_applied(start_stock):
-    servers = start_stock("mariadb", followers=1)
-    with pytest.raises(
-        ClusterError, match="set rpl_semi_sync_slave_enabled = 1 on each, and restart"
-    ):
+def check_gets_no_semi_synchronous_advice(servers, name):
+    with pytest.raises(ClusterError, match=f"member of a {name} cluster"):
         attach(servers).quorum()
-    servers.sql(1, "SET GLOBAL rpl_semi_sync_slave_enabled = 1; STOP SLAVE IO_THREAD; START SLAVE;")
-    wait_until(lambda: servers._semi_sync()["clients"] == "1", "the replica acknowledges")
-    assert attach(servers).quorum() == (0, 1, False)
+    server, runbook = described(servers), runbook_after(servers)
+    assert (server.replication, server.revealed.quorum) == (None, None)
+    assert server.durability.startswith(name)
+    assert (runbook.title, runbook.configuration) == (f"Keep {name}", ())
+    assert "synchronous" not in f"{server.durability} {runbook}"
 
 
-def test_attach_refuses_galera(start_stock):
+def test_group_replication_is_recognized(start_stock):
+    options = [
+        "plugin_load_add = group_replication.so",
+        f"report_host = {HOST}",
+        f"group_replication_group_name = {uuid.uuid4()}",
+        "group_replication_communication_stack = MYSQL",  # it opens no other port
+        "group_replication_start_on_boot = OFF",
+        "group_replication_bootstrap_group = ON",
+    ]
+    servers = start_stock("mysql", followers=0, options=options)
+    add_application(servers)
+    servers.sql(
+        0,
+        f"SET GLOBAL group_replication_local_address = '{HOST}:{servers.port(0)}';"
+        f"START GROUP_REPLICATION USER = 'quorumeter', PASSWORD = '{SECRET}';",
+    )
+    check_gets_no_semi_synchronous_advice(servers, "Group Replication")
+
+
+def test_galera_is_recognized(start_stock):
     servers = start_stock("mariadb", followers=0)
     library = next(servers.program.parents[1].glob("lib*/**/libgalera_smm.so"), None)
     if library is None:
@@ -147,5 +272,5 @@ def test_attach_refuses_galera(start_stock):
     with servers.option_file(0).open("a") as file:
         file.write("\n".join(options))
     servers.reboot(0)
-    with pytest.raises(ClusterError, match="member of a Galera cluster"):
-        attach(servers).quorum()
+    add_application(servers)
+    check_gets_no_semi_synchronous_advice(servers, "Galera")

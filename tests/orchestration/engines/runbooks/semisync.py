@@ -1,0 +1,56 @@
+"""An operator of MySQL or MariaDB, who runs each block of code where its instruction says."""
+
+import re
+
+
+class Operator:
+    """``sql(index, script)`` runs the server's own client, and asserts that it succeeds."""
+
+    def __init__(self, sql, servers, add_options=None):
+        self._sql, self._servers, self._add_options = sql, servers, add_options
+        self.source = 0
+        self.on_promotion = self.on_demotion = ""
+        self.saved = {}
+
+    @property
+    def replicas(self):
+        return [index for index in self._servers if index != self.source]
+
+    def apply(self, pastes):
+        for instruction, code in pastes:
+            if "run this on a new" in instruction:
+                self.on_promotion = code
+            elif "run this on a former" in instruction:
+                self.on_demotion = code
+            else:
+                for index in self._named_in(instruction):
+                    self._run(index, instruction, code)
+
+    def verify(self, pastes):
+        try:
+            self.apply(pastes)
+        except AssertionError as error:
+            if "to the value of 'FAILED" not in str(error):
+                raise
+            return False
+        return True
+
+    def _named_in(self, instruction):
+        places = {"every": self._servers, "each": self.replicas, "the": [self.source]}
+        return places[re.search(r"\bOn (\w+)", instruction)[1]]
+
+    def _run(self, index, instruction, code):
+        if code.startswith("[mysqld]"):
+            self._add_options(index, f"{code}\n")
+            return
+        rows = self._sql(index, code)
+        if "save them" in instruction:
+            self.saved[index] = dict(rows)
+        if "`my.cnf`" in instruction:
+            for option in re.findall(r"SET GLOBAL (rpl_.*|sync_.*|innodb_.*);", code):
+                self._add_options(index, f"{option}\n")
+
+
+def pastes_of_error(message):
+    """The instructions and statements in the list of missing prerequisites."""
+    return [paragraph.split(":\n", 1) for paragraph in message.strip().split("\n\n")[1:]]
