@@ -103,4 +103,8 @@ def share(value: float | None) -> str:
     if value is None:
         return "unknown"
     percent = 100 * value
-    return f"{percent:.{2 if percent < 1 else 1 if percent < 10 else 0}f}%"  # noqa: PLR2004 - as above
+    if percent < 1:
+        return f"{percent:.2f}%"
+    if percent < 10:  # noqa: PLR2004 - as above
+        return f"{percent:.1f}%"
+    return f"{percent:.0f}%"

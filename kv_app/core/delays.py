@@ -177,7 +177,7 @@ class LinkSchedule(Generic[Item]):
         """Adds an item.
 
         Args:
-            item: The item.
+            item: What `pop_due` returns once it is due.
             due_ns: Its due time, on the same clock as ``pop_due``.
             after_all_before: True if it may not overtake items that were pushed earlier (FIFO).
         """

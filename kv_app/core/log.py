@@ -26,7 +26,7 @@ class LogRecord(msgspec.Struct, gc=False, eq=False):
     refer back to it: such a cycle would never be freed.
 
     Attributes:
-        entry: The entry.
+        entry: What was appended to the log.
         encoded: The entry as the channel sends it; encoded once for all links.
         appended_ns: The time of its append on the leader's monotonic clock; for an entry of the
             base, the time when this leader took it over.

@@ -56,7 +56,7 @@ class BaseRecord(msgspec.Struct, frozen=True):
     """The base of an epoch: how the epoch began.
 
     Attributes:
-        epoch: The epoch.
+        epoch: The number of the epoch that began.
         leader_id: The name of its leader.
         leader_incarnation: The leader's incarnation when the epoch began. If the node has another
             one now, it has lost its data since.
@@ -81,7 +81,7 @@ class Promise(msgspec.Struct, frozen=True):
     """A node's promise to accept nothing of older epochs, or of another attempt at this epoch.
 
     Attributes:
-        epoch: The epoch.
+        epoch: The oldest epoch that the node still accepts.
         leader_id: The node that is the leader of the epoch, or the candidate for it.
         attempt: Random, so that any two attempts differ, even of the same node.
     """

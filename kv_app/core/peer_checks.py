@@ -138,7 +138,7 @@ def check_entries(entries: Iterable[Entry], epoch: int, base: BaseRecord | None)
 
     Args:
         entries: Entries of this epoch or of its base.
-        epoch: The epoch.
+        epoch: The sender's epoch.
         base: The base that the follower holds, if any; it may be of an older epoch.
 
     Raises:

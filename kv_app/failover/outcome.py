@@ -75,7 +75,7 @@ class NewEpoch:
     """The result of an attempt: this node holds the base of a new epoch, which is not open yet.
 
     Attributes:
-        base: The base.
+        base: How the new epoch begins.
         promise: The promise of the sealed nodes, and of this one.
         is_blank: True if the node was not a voter before, because it had started without its data.
         result: Returned to the caller once the epoch is open.

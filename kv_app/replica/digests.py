@@ -39,7 +39,7 @@ class Digests:
         """Removes a key from its sum, because its bucket now has another version of it.
 
         Args:
-            key: The key.
+            key: The key whose version has changed.
             before: The previous version; None if there was none.
         """
         left_out = self._left_out

@@ -51,7 +51,7 @@ class Progress:
         """Resets the progress to the positions in a follower's welcome.
 
         Args:
-            welcome: The welcome.
+            welcome: What the follower reported when it connected.
             epoch: The leader's epoch.
             base: The base of the epoch; None before the cluster is formed.
             last_seq: The leader's newest position.

@@ -75,7 +75,7 @@ class CommitWaits:
 
         Args:
             record: Not committed yet.
-            waiter: The waiter.
+            waiter: The request to notify.
 
         Raises:
             OutcomeUnknownError: Too many requests are already waiting, or all waits were ended.

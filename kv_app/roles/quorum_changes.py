@@ -33,7 +33,7 @@ class QuorumChanges:
         """Begins with no change in progress.
 
         Args:
-            leader: The leader.
+            leader: The leader whose write quorum is changed.
             writes: Appends the config records, and counts acknowledgments with k.
             try_form: Forms a cluster if its followers and the write quorum allow it.
             request_timeout_s: How long a request waits for a lowering to take effect.

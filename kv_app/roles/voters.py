@@ -31,7 +31,7 @@ class Voters:
         """Begins with the leader as the only voter.
 
         Args:
-            leader: The leader.
+            leader: The leader whose voters these are.
             replica: The data of the leader's node.
             tracker: Counts the followers' acknowledgments.
             own_url: The leader's URL in the list of members.

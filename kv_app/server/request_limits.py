@@ -20,7 +20,7 @@ def check_head(url: bytes, headers: Headers, received_bytes: int) -> None:
 
     Args:
         url: The path and the query.
-        headers: The headers.
+        headers: The name and value of each header.
         received_bytes: The size of the request so far, which bounds the size of the head.
 
     Raises:

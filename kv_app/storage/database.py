@@ -70,7 +70,7 @@ class Checkpoint:
         """Adds the versions and the idempotency key of the next entry.
 
         Args:
-            entry: The entry.
+            entry: The entry that follows the last one taken.
             size_bytes: Its size in the log.
         """
         epoch, seq = self.position = entry.position

@@ -38,9 +38,19 @@ class Layout:
         return sum(zone is None or self.zones[index] == zone for index in indexes)
 
 
+def majority_of(members: int) -> int:
+    """Return the smallest majority: 2 of 3 members, and 3 of 4 or 5."""
+    return members // 2 + 1
+
+
 def majority_quorum(followers: int) -> int:
     """Return the k at which the leader and k followers are a majority."""
-    return (followers + 1) // 2
+    return majority_of(followers + 1) - 1
+
+
+def failures_with_majority(followers: int) -> int:
+    """Return how many nodes of a cluster can fail while a majority remains."""
+    return followers - majority_quorum(followers)
 
 
 def layout_of(links: Sequence[Link], *, needs_majority: bool = False) -> Layout:
@@ -90,7 +100,7 @@ def guarantees(layout: Layout, k: int) -> Guarantees:
     """Return what k guarantees; k is at most the number of followers that count."""
     spare = layout.counted_followers() - k if k else len(layout.zones)
     if layout.needs_majority:
-        spare = min(spare, len(layout.zones) // 2)
+        spare = min(spare, failures_with_majority(len(layout.zones)))
     zones = tuple(_zone_failure(layout, k, zone) for zone in layout.named_zones)
     return Guarantees(failures_without_loss=k, failures_without_blocking=spare, zones=zones)
 
@@ -127,7 +137,7 @@ def _zone_failure(layout: Layout, k: int, zone: str) -> ZoneFailure:
     remaining = nodes - has_leader - sum(other == zone for other in layout.zones)
     inside = layout.counted_followers(zone)
     can_acknowledge = remaining - 1 if has_leader else layout.counted_followers() - inside
-    has_majority = not layout.needs_majority or 2 * remaining > nodes
+    has_majority = not layout.needs_majority or remaining >= majority_of(nodes)
     return ZoneFailure(
         zone=zone,
         has_leader=has_leader,

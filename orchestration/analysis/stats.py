@@ -46,13 +46,17 @@ class Estimate:
 
     def not_below(self, least: float) -> Estimate:
         """Return the estimate for a metric that cannot be less than `least`."""
-        interval = self.interval and (max(least, self.interval[0]), self.interval[1])
-        return Estimate(self.value, interval)
+        if self.interval is None:
+            return self
+        low, high = self.interval
+        return Estimate(self.value, (max(least, low), high))
 
     def shifted(self, by: float) -> Estimate:
         """Return the estimate of value + `by`, where `by` is exact."""
-        interval = self.interval and (self.interval[0] + by, self.interval[1] + by)
-        return Estimate(self.value + by, interval)
+        if self.interval is None:
+            return Estimate(self.value + by, None)
+        low, high = self.interval
+        return Estimate(self.value + by, (low + by, high + by))
 
 
 def estimate(per_trial: Sequence[float]) -> Estimate:

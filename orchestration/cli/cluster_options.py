@@ -124,8 +124,8 @@ def with_cluster(function: Callable[..., int]) -> Callable[..., int]:
                 warn("This command uses no existing cluster, so the scenario's attach is ignored.")
                 base = replace(base, attach_url=None, engine=base.selected_engine.name)
             cluster = cluster.over(base)
-            if in_file.cluster.links and cluster.links:
-                leader_zone = leader_zone or in_file.cluster.links[0].leader_zone or None
+            if not leader_zone and in_file.cluster.links and cluster.links:
+                leader_zone = in_file.cluster.links[0].leader_zone or None
         cluster = replace(cluster, links=with_leader_zone(cluster.links, leader_zone))
         _report_layout(cluster.links, is_quiet=bool(chosen.get("is_quiet")))
         return function(cluster=cluster, **chosen)

@@ -12,6 +12,7 @@ from pathlib import Path
 from msgspec.structs import asdict
 
 from orchestration.analysis.changes import RUNS_NEEDED, Calibrated, percent_of
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.compare.metrics import metric_name, trials_by_configuration, values_of
 from orchestration.commands.compare.noise import (
@@ -75,7 +76,7 @@ def plan(
 ) -> Calibration:
     if request.cluster.quorums is None:
         followers = request.cluster.to_spec().followers
-        request = request.with_cluster(quorums=f"0,{(followers + 1) // 2}")
+        request = request.with_cluster(quorums=f"0,{majority_quorum(followers)}")
     return Calibration(
         request=request,
         runs=DEFAULT_RUNS if runs is None else runs,
@@ -159,14 +160,13 @@ def _warnings(runs: Sequence[Run], code: int) -> list[Caution]:
         for key, trials in trials_by_configuration(run).items()
         if not values_of(trials, "mean").values
     }
-    missing = (
+    warnings = [
         Caution(f"Latency at k={k} has no noise floor, because {reason}.", "Try a lower `--rate`.")
         for k, reason in sorted(reasons.items())
-    )
-    return [
-        *missing,
-        *[Caution("A sweep was stopped or reported a problem (see above).")] * bool(code),
     ]
+    if code:
+        warnings.append(Caution("A sweep was stopped or reported a problem (see above)."))
+    return warnings
 
 
 def _to_json(floor: NoiseFloor) -> bytes:

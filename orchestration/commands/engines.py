@@ -313,7 +313,9 @@ def sentence(comparison: EngineComparison) -> str:
         subject = "Raising k by one step"
     elif step == (0, 1):
         subject = "Waiting for one replica (k=1)"
-    amounts = "between " * (len(ends) > 1) + series(ends)
+    amounts = series(ends)
+    if len(ends) > 1:
+        amounts = f"between {amounts}"
     return " ".join([f"{subject} increases median latency by {amounts}.", *rest])
 
 
@@ -452,8 +454,7 @@ def _columns(comparison: EngineComparison) -> list[Column]:
         configuration.cost_ms.estimate("p50") if configuration.cost_ms else None
         for configuration in configurations
     ]
-    status = words("status", [configuration.status for configuration in configurations], rank=2)
-    return [
+    columns = [
         words("engine", [result.engine for result in measured], is_key=True),
         Column("k", [f"{result.configuration.k} of {result.followers}" for result in measured]),
         Column("added p50", [with_interval(value, decimals, sign=True) for value in added]),
@@ -464,8 +465,11 @@ def _columns(comparison: EngineComparison) -> list[Column]:
             for name in ("p50", "p99")
         ),
         Column("client CPU", [fixed(result.client_ms, 2) for result in measured], rank=1),
-        *[status] * any(configuration.status != "ok" for configuration in configurations),
     ]
+    statuses = [configuration.status for configuration in configurations]
+    if any(status != "ok" for status in statuses):
+        columns.append(words("status", statuses, rank=2))
+    return columns
 
 
 def _rankings(comparison: EngineComparison) -> list[Column]:

@@ -219,11 +219,13 @@ def _survives_zone(row: Prediction) -> bool:
 def _sentence(row: Prediction, engine: Engine) -> str:
     if not row.k:
         return "With asynchronous replication (k=0), any failover can lose acknowledged writes."
+    failed = f"the {engine.leader_noun}"
+    if _survives_zone(row):
+        failed += " and its zone"
     return (
         f"Waiting for {count(row.k, engine.follower_noun)} (k={row.k}) is predicted to add "
         f"{ms(row.p50_ms)} to median latency. Writes that have this quorum survive the failure of "
-        f"the {engine.leader_noun}{' and its zone' * _survives_zone(row)}, if the most up-to-date "
-        f"remaining {engine.follower_noun} is promoted."
+        f"{failed}, if the most up-to-date remaining {engine.follower_noun} is promoted."
     )
 
 
@@ -273,4 +275,6 @@ def _lost(writes: float | None, *, is_safe: bool) -> str:
     """Return "none" only for a guarantee: a mean of 0 ignores that a follower can lag."""
     if writes is None:
         return "all"
-    return "none" if is_safe else estimated(writes) if writes else "< 0.01"
+    if is_safe:
+        return "none"
+    return estimated(writes) if writes else "< 0.01"

@@ -110,7 +110,8 @@ def arguments(
             option = new
             if has_value:
                 equals, value = has_value, new_value
-        chosen = option if equals else translated[-1] if translated else ""
+        previous = translated[-1] if translated else ""
+        chosen = option if equals else previous
         values = VALUES.get(chosen.removeprefix("--").replace("-", "_"), {})
         old = value if equals else option
         if old in values:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Final, Self, cast, get_args
 
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat.renamed import ENGINE_ALIASES
 from orchestration.config import limits
@@ -144,11 +145,14 @@ class ClusterRequest:
         if self.selected_engine.axis != "size" or self.attach_url is not None:
             return self, []
         *smaller, largest = self.selected_sizes
+        request = replace(self, sizes=str(largest))
+        if not smaller or not self.sizes:
+            return request, []
         warning = (
             f"This command runs one cluster, so it uses the size {largest}. Pass --size to choose "
             "another size."
         )
-        return replace(self, sizes=str(largest)), [warning] * bool(smaller and self.sizes)
+        return request, [warning]
 
     # --- what the options mean ------------------------------------------------------------------
 
@@ -224,7 +228,9 @@ class ClusterRequest:
                 f"omit {option}."
             )
         else:
-            delay_ms = (engine.delay_ms and default_delay_ms) or engine.delay_ms or NO_DELAY_MS
+            delay_ms = NO_DELAY_MS
+            if engine.delay_ms:
+                delay_ms = default_delay_ms or engine.delay_ms
             spec = replace(
                 spec,
                 location=Compose() if place == "compose" else Local(),
@@ -290,7 +296,7 @@ class ClusterRequest:
                     f"--k does not apply to {engine.name}, which always waits for a majority of "
                     "its members. Choose the number of members with --size."
                 )
-            return tuple(size // 2 for size in self.selected_sizes)
+            return tuple(majority_quorum(size - 1) for size in self.selected_sizes)
         if only_quorums:
             return self._select_among(only_quorums, spec, default)
         possible = engine.quorums(spec.followers, self.acks or ())

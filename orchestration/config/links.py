@@ -53,7 +53,7 @@ def parse_links(text: str, name: str, beside: Path | None = None) -> tuple[Link,
     zones, sources = zip(*(_zone_and_source(part, beside) for part in parts), strict=True)
     links = {source: _link(source, name, text, beside) for source in dict.fromkeys(sources)}
     return tuple(
-        replace(links[source], zone=zone and parse_zone(zone, name))
+        replace(links[source], zone=parse_zone(zone, name) if zone else "")
         for zone, source in zip(zones, sources, strict=True)
     )
 
@@ -134,12 +134,17 @@ def followers_of(links: Sequence[Link] | None, wanted: int | None, usual: int) -
             f"--delay describes {several} followers, but the cluster has {wanted}. Pass one delay "
             "for all followers, or one per follower."
         )
-    return several or (usual if wanted is None else wanted)
+    if several:
+        return several
+    return usual if wanted is None else wanted
 
 
 def as_option(links: Sequence[Link]) -> str:
     """Return links in the syntax of ``--delay``; a measured link is reduced to its range."""
-    parts = [f"{link.zone}{'=' * bool(link.zone)}{link.min_ms:g}:{link.max_ms:g}" for link in links]
+    parts = []
+    for link in links:
+        delay = f"{link.min_ms:g}:{link.max_ms:g}"
+        parts.append(f"{link.zone}={delay}" if link.zone else delay)
     return ",".join(parts if len({*parts}) > 1 else parts[:1])
 
 
@@ -162,17 +167,21 @@ def with_leader_zone(links: tuple[Link, ...] | None, zone: str | None) -> tuple[
 def describe_layout(links: Sequence[Link]) -> str:
     """Return where the nodes are, and the delay to each follower."""
     zone, _ = leaders_zone(links)
-    is_assumed = zone and not links[0].leader_zone
-    leader = (
-        "leader" + f" in zone {zone}" * bool(zone) + " (the first zone named)" * bool(is_assumed)
-    )
+    leader = "leader"
+    if zone:
+        leader += f" in zone {zone}"
+        if not links[0].leader_zone:
+            leader += " (the first zone named)"
     groups = []
     for link in dict.fromkeys(links):
         low, high = (exact(round(end, 3)) for end in (link.min_ms, link.max_ms))
-        where = f" in zone {link.zone}" if link.zone else " without a zone" * bool(zone)
         delay = low if low == high else f"{low} to {high}"
         followers = count(links.count(link), "follower") if len(links) > 1 else "every follower"
-        groups.append(f"{followers}{where} at {delay} ms")
+        if link.zone:
+            followers += f" in zone {link.zone}"
+        elif zone:
+            followers += " without a zone"
+        groups.append(f"{followers} at {delay} ms")
     return f"Layout: {'; '.join([leader, *groups])}."
 
 

@@ -184,7 +184,8 @@ def _take_quorums(reader: Reader) -> tuple[int, ...]:
 
 def _any_of(words: Iterable[str]) -> re.Pattern[str]:
     """A pattern for any of these signs or whole words."""
-    return re.compile("|".join(re.escape(word) + (r"\b" * word.isalnum()) for word in words))
+    patterns = [rf"{word}\b" if word.isalnum() else re.escape(word) for word in words]
+    return re.compile("|".join(patterns))
 
 
 class Reader:

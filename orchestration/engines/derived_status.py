@@ -59,7 +59,9 @@ def observe(
         known = [node.name for node in previous.nodes[1:]] if previous else []
         # Some leaders report only how many are connected.
         unnamed = [f"follower{index + 1}" for index in range(len(reported), quorum.followers)]
-        names = dict.fromkeys([*known, *reported, *unnamed * (has_leader or not known)])
+        names = dict.fromkeys([*known, *reported])
+        if has_leader or not known:
+            names |= dict.fromkeys(unnamed)
         nodes = [Node("leader", leader_url, None), *(Node(name, "", None) for name in names)]
 
     def describe(node: Node) -> NodeStatus:
@@ -74,17 +76,15 @@ def observe(
                 lag = max(positions.leader - position, 0)
         elif node.process is None and not has_leader:
             detail = "only the leader can report its state"
-        state = node.process_state or (
-            NodeState.PARTITIONED if node.node_id in partitioned else None
-        )
+        state = _state_of(node, partitioned, has_problem=bool(detail))
         return NodeStatus(
             name=node.node_id,
             url=node.url,
-            state=state or (NodeState.UNREACHABLE if detail else NodeState.UP),
+            state=state,
             is_leader=has_leader and node.url == leader_url,
             position=position,
             lag=lag,
-            detail="" if state else detail,
+            detail=detail if state == NodeState.UNREACHABLE else "",
         )
 
     return ClusterStatus(
@@ -93,6 +93,14 @@ def observe(
         nodes=tuple(map(describe, nodes)),
         quorum_setting=setting,
     )
+
+
+def _state_of(node: Node, partitioned: Collection[str], *, has_problem: bool) -> NodeState:
+    if process_state := node.process_state:
+        return process_state
+    if node.node_id in partitioned:
+        return NodeState.PARTITIONED
+    return NodeState.UNREACHABLE if has_problem else NodeState.UP
 
 
 def _by_name(positions: Positions | None) -> dict[str, int | None]:

@@ -37,7 +37,7 @@ def scenario_fields(spec: ClusterSpec) -> dict[str, Any]:
         "engine": renamed.engine_field(spec.engine, spec.place),
         "place": spec.place,
         "followers": spec.followers,
-        "delay_ms": spec.delay_ms and list(spec.delay_ms),
+        "delay_ms": list(spec.delay_ms) if spec.delay_ms else None,
         "links": msgspec.to_builtins(list(links_per_follower(spec.custom_links, spec.followers))),
         "delay_model": spec.delay_model,
         "settings": list(spec.assignments),
@@ -93,7 +93,9 @@ def clusters_of_sweep(
         links=_links(scenario, delay_ms),
         delay_model=None if is_attached else scenario.get("delay_model") or _delay_model(name),
     )
-    acks = scenario.get("acks") or (ack.split(" and ") if spec.place == "local" else [""])
+    acks = scenario.get("acks")
+    if not acks:
+        acks = ack.split(" and ") if spec.place == "local" else [""]
     is_resized = name in ENGINES and ENGINES[name].axis == "size" and not is_attached
     sizes = [2 * k for k in scenario.get("quorums", ())] if is_resized else []
     return tuple(
@@ -108,11 +110,13 @@ def plan_fields(plan: object, spec: ClusterSpec) -> dict[str, Any]:
     values: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(plan))
     del values["cluster"]
     membership = values.pop("membership")
-    attached = spec.attached and {
-        "url": spec.attached.url,
-        "reached_urls": list(spec.attached.follower_urls),
-        **membership,
-    }
+    attached = None
+    if spec.attached:
+        attached = {
+            "url": spec.attached.url,
+            "reached_urls": list(spec.attached.follower_urls),
+            **membership,
+        }
     return {
         "engine": spec.engine,
         "ack": spec.ack,
@@ -161,7 +165,9 @@ def _settings(fields: Mapping[str, Any]) -> dict[str, str]:
 
 def _links(fields: Mapping[str, Any], delay_ms: Sequence[float] | None) -> tuple[Link, ...]:
     links = msgspec.convert(fields.get("links") or (), tuple[Link, ...])
-    return links or (same_links(1, delay_ms) if delay_ms else ())
+    if not links and delay_ms:
+        return same_links(1, delay_ms)
+    return links
 
 
 def _delay_model(engine: str) -> DelayModel | None:

@@ -100,13 +100,16 @@ class ClusterOrder:
             "compose": Compose(self.name),
             "attached": Attached(self.attach_url, self.reached_urls, self.replica_names),
         }
+        links = self.links
+        if not links and self.delay_ms:
+            links = same_links(1, self.delay_ms)
         return ClusterSpec(
             engine=engine,
             location=locations[self.place],
             followers=self.followers,
             ack=self.ack,
             settings=self.settings,
-            links=self.links or (same_links(1, self.delay_ms) if self.delay_ms else ()),
+            links=links,
             delay_model=self.delay_model,
         )
 

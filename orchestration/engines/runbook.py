@@ -216,7 +216,9 @@ def left_out_clause(policy: Policy) -> str:
 
 def if_too_few(policy: Policy) -> str:
     """Return the clause that begins `Runbook.too_few`: "If fewer than 2 standbys are reachable"."""
-    noun = "listed " * bool(policy.wait.among) + policy.engine.follower_noun
+    noun = policy.engine.follower_noun
+    if policy.wait.among:
+        noun = f"listed {noun}"
     if policy.k <= 1:
         return f"If no {noun} is reachable"
     return f"If fewer than {policy.k} {plural(noun)} are reachable"

@@ -203,4 +203,6 @@ def _delay_text(link: Link) -> str:
     text = f"{exact(link.min_ms)} to {exact(link.max_ms)} ms"
     if quantiles := [f"p{exact(100 * share)} {exact(ms)}" for share, ms in link.delay_ms[1:-1]]:
         text += f" ({', '.join(quantiles)})"
-    return text + f" plus {exact(link.ack_ms)} ms per acknowledgment" * bool(link.ack_ms)
+    if link.ack_ms:
+        text += f" plus {exact(link.ack_ms)} ms per acknowledgment"
+    return text

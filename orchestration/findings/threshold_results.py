@@ -163,12 +163,16 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
             reason=f"{value.obstacle}: {value.details}",
             obstacle=value.obstacle,
         )
-    answers = {threshold.is_met_by(end) for end in (value.value, *(value.interval or ()))}
+    status: ThresholdStatus
+    is_met = [threshold.is_met_by(end) for end in (value.value, *(value.interval or ()))]
+    if all(is_met):
+        status = "passed"
+    elif any(is_met):
+        status = "unclear"
+    else:
+        status = "breached"
     return Check(
-        **asdict(configuration.key),
-        status="unclear" if len(answers) > 1 else "passed" if answers.pop() else "breached",
-        measured=value.value,
-        ci95=value.interval,
+        **asdict(configuration.key), status=status, measured=value.value, ci95=value.interval
     )
 
 

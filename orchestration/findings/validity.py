@@ -241,7 +241,9 @@ def model_of(row: TrialRow) -> QuorumWait | str:
         )
     # Only the writes of a single process are evenly spaced. Old runs have the workload "".
     rate = row.rate if row.workload in {"", "writes"} and row.processes == 1 else None
-    links = row.links or (row.delay_ms and same_links(row.followers, row.delay_ms))
+    links = row.links or None
+    if links is None and row.delay_ms:
+        links = same_links(row.followers, row.delay_ms)
     if links:
         links = recorded_engine(row.engine).counting_links(links, row.k, row.engine_settings)
     spacing_ms = steady_spacing_ms(rate, row.arrivals, row.warmup_s, links)

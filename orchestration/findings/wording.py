@@ -61,7 +61,9 @@ def workload(manifest: Manifest) -> str:
         return f"the built-in workload {manifest.settings.workload or 'writes'}"
     if custom.kind == "pgbench":
         return f"the pgbench script {custom.name}"
-    return f"the locustfile {custom.name}" + f" against {custom.host}" * bool(custom.host)
+    if custom.host:
+        return f"the locustfile {custom.name} against {custom.host}"
+    return f"the locustfile {custom.name}"
 
 
 def request_noun(manifest: Manifest) -> str:
@@ -107,11 +109,13 @@ def delays(source: TrialRow | ClusterSpec) -> str:
     low, high = (exact(round(end, 3)) for end in source.delay_ms)
     if not source.delay_ms[1]:
         return "no link delays"
-    varies = ", depending on the link" * (len({*source.links}) > 1)
-    order = " (FIFO)" * (source.delay_model == "fifo")
-    return (
-        f"simulated link delays of {low if low == high else f'{low} to {high}'} ms{varies}{order}"
-    )
+    span = low if low == high else f"{low} to {high}"
+    text = f"simulated link delays of {span} ms"
+    if len({*source.links}) > 1:
+        text += ", depending on the link"
+    if source.delay_model == "fifo":
+        text += " (FIFO)"
+    return text
 
 
 def network(run: Run) -> str:
@@ -211,10 +215,11 @@ def footnote(run: Run, how: str = "") -> str:
         sizes = sorted({row.followers for row in run.rows})
         engine = engine_of(manifest)
         followers = count(sizes[-1], engine.follower_noun)
+        if len(sizes) > 1:
+            followers = f"up to {followers}"
         how = how or f"Load: {load(first, request_noun(manifest))}, {trials(run.rows)}"
         sentences.append(
-            f"Measured on {engine.display_name} with {'up to ' * (len(sizes) > 1)}"
-            f"{followers} and {delays(first)}. {how}."
+            f"Measured on {engine.display_name} with {followers} and {delays(first)}. {how}."
         )
     if manifest.custom:
         sentences.append(f"Workload: {workload(manifest)}.")
@@ -292,4 +297,6 @@ def with_interval(estimate: Estimate | None, decimals: int, *, sign: bool = Fals
     if low == 0.0 and estimate.value < half:
         return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
     # A margin that is rounded to 0 would claim that there is no uncertainty.
-    return f"{text} ±{fixed(half and max(half, 10.0**-decimals), decimals)}"
+    if half:
+        half = max(half, 10.0**-decimals)
+    return f"{text} ±{fixed(half, decimals)}"

@@ -120,7 +120,7 @@ def lost(endings: Endings) -> str:
 
 def _count(number: int, noun: str) -> str:
     # Not from `orchestration.text`: this package imports nothing else, so that it can be copied.
-    return f"{number:,} {noun}{'s' * (number != 1)}"
+    return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
 def _without_violation(
@@ -148,8 +148,9 @@ def _without_violation(
     if isinstance(findings, RegisterFindings):
         reason = f"every key is linearizable ({checked})"
     elif isinstance(findings, OrderFindings):
-        skipped = f", {findings.unjudged:,} could not be checked" * bool(findings.unjudged)
-        reason = f"the history is strictly serializable ({checked}{skipped})"
+        if findings.unjudged:
+            checked += f", {findings.unjudged:,} could not be checked"
+        reason = f"the history is strictly serializable ({checked})"
     else:
         reason = f"read-your-writes and monotonic reads hold for every client ({checked})"
         if findings.stale:

@@ -308,7 +308,9 @@ _ACTIONS = {
 
 
 def _action(operation: Operation, *, has_key: bool) -> str:
-    action = _ACTIONS[operation.kind][has_key].format(
+    without_key, with_key = _ACTIONS[operation.kind]
+    template = with_key if has_key else without_key
+    action = template.format(
         value=shown(operation.value), expected=shown(operation.expected), key=named(operation.key)
     )
     return action + _OUTCOME_NOTES[operation.outcome]

@@ -149,11 +149,12 @@ def second_of(row: TimelineRow, ended: Mapping[str, Ended], *, is_last: bool) ->
     errors = [error for part in ended.values() for error in part.errors.items()]
     refused = sum(failed.total for (_, is_definite), failed in errors if is_definite)
     every_time = [times, *(failed for _, failed in errors)]
+    abandoned = row.in_flight if is_last else 0
     return live.Second(
         acknowledged=dict(times.items()),
-        unknown=row.errors - refused + row.in_flight * is_last,
+        unknown=row.errors - refused + abandoned,
         refused=refused + row.dropped,
-        waiting=row.in_flight * (not is_last),
+        waiting=row.in_flight - abandoned,
         longest_ns=max((ns for counts in every_time for ns, _ in counts.items()), default=0),
         by_name={name: _named(part) for name, part in ended.items()},
     )

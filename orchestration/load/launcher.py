@@ -176,14 +176,17 @@ def _dispatch(environment: Environment, users: int, host: str | None) -> tuple[U
     dispatcher.new_dispatch(users, spawn_rate=users)
     counts = next(dispatcher)["local"]
     return tuple(
-        UserClass(
-            user.__name__,
-            counts[user.__name__],
-            str(host or user.host or "")
-            or (None if issubclass(user, locust.HttpUser | FastHttpUser) else ""),
-        )
+        UserClass(user.__name__, counts[user.__name__], _host_of(user, host))
         for user in environment.user_classes
     )
+
+
+def _host_of(user: type[locust.User], override: str | None) -> str | None:
+    """The host of a user class; None if it needs one and has none."""
+    if host := override or user.host:
+        return str(host)
+    needs_host = issubclass(user, locust.HttpUser | FastHttpUser)
+    return None if needs_host else ""
 
 
 def _kind_of_file(users: Collection[type[locust.User]], path: Path) -> Kind:

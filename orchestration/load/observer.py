@@ -133,7 +133,9 @@ class Observer:
         self._end_second()
         is_cut_off = self.is_complete and self._requests_left > 0
         # A request that hangs since the warm-up counts too, because its user sends nothing more.
-        unfinished = [Exchange(Request("", None), ended_ns)] * self._unanswered() * is_cut_off
+        unfinished = []
+        if is_cut_off:
+            unfinished = [Exchange(Request("", None), ended_ns)] * self._unanswered()
         lag_ns = sum(value_ns * count for value_ns, count in self._lag.items())
         return replace(
             self._recorder.result(unfinished, None if self.is_complete else ended_ns),

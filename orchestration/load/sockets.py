@@ -1,4 +1,9 @@
-"""Sends requests over sockets that never block, and times their answers."""
+"""Sends requests over sockets that never block, and times their answers.
+
+Invariant: a request in flight is either on exactly one connection or in the queue of one node, and
+it ends exactly once. An operation is never sent twice. A network failure is definite only if the
+connection was never established.
+"""
 
 from __future__ import annotations
 

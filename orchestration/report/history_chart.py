@@ -69,11 +69,13 @@ def _legend(operations: Sequence[Operation], witness: Sequence[Operation]) -> st
     """Explain the kinds of bars that the chart has."""
     keys = {operation.key for operation in witness or operations}
     drawn = len({*witness} & {*operations})
-    part = f" (last {drawn} of {len(witness):,})" * (drawn < len(witness))
+    violation = "the violation"
+    if drawn < len(witness):
+        violation += f" (last {drawn} of {len(witness):,})"
     outcomes = {operation.outcome for operation in operations}
     entries = {
         "Orange: write. Blue: read.": True,
-        f"Dark: the violation{part}.": 0 < drawn < len(operations),
+        f"Dark: {violation}.": 0 < drawn < len(operations),
         "Gray: other keys.": any(operation.key not in keys for operation in operations),
         "Hollow: failed.": Outcome.FAILED in outcomes,
         "Dotted: outcome unknown.": bool(outcomes & OPEN),
@@ -180,9 +182,13 @@ class _Picture:
             self._taken.append(name.get_window_extent())
 
     def _draw_bar(self, operation: Operation) -> None:
-        is_same_key = operation.key in self._keys
-        rank = "witness" if operation in self._witness else "key" if is_same_key else "other"
-        full = (VERMILLION if operation.is_write else BLUE) if is_same_key else GREY
+        if operation.key in self._keys:
+            rank = "key"
+            full = VERMILLION if operation.is_write else BLUE
+        else:
+            rank, full = "other", GREY
+        if operation in self._witness:
+            rank = "witness"
         colour = charts.faded(full, FADED[rank])
         line, left = self._lines[operation.process], self._step(operation.start_ns)
         right = (

@@ -26,9 +26,10 @@ def code(text: object) -> str:
     content = _escape_line_breaks(str(text))
     if not content:
         return ""
-    is_padded = "`" in {content[0], content[-1]} or _has_padding(content)
-    ticks, padding = fence(content, shortest=1), " " * is_padded
-    return f"{ticks}{padding}{content}{padding}{ticks}"
+    ticks = fence(content, shortest=1)
+    if "`" in {content[0], content[-1]} or _has_padding(content):
+        content = f" {content} "
+    return f"{ticks}{content}{ticks}"
 
 
 def literal(text: object) -> str:

@@ -143,8 +143,9 @@ def drawn(columns: Sequence[Column]) -> RichTable:
 
 
 def _styled(text: str, column: Column) -> Text:
-    tone = column.tones.get(text)
-    return _line(text, STYLES[tone] if tone else "bold" if column.is_key else "")
+    if tone := column.tones.get(text):
+        return _line(text, STYLES[tone])
+    return _line(text, "bold" if column.is_key else "")
 
 
 # --------------------------------------------------------------------------------------------------
@@ -162,14 +163,13 @@ def render_markdown(document: Document, *, has_charts: bool) -> str:
 def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
     def shown(*blocks: Block | None) -> list[Block]:
         # A page has the settings and the definitions; here, the footnote has the conditions.
-        kinds = (Table, Prose, Section, *[Chart] * has_charts)
+        kinds = (Table, Prose, Section, Chart) if has_charts else (Table, Prose, Section)
         return [block for block in _with_content(blocks) if isinstance(block, kinds)]
 
     yield f"# {escaped(document.sentence)}"
     yield " ".join(_status_line(document))
     yield "\n".join(
-        f"- **{escaped(name)}:** {escaped(value)}" + f" (**{escaped(verdict)}**)" * bool(verdict)
-        for name, value, verdict, _ in document.results
+        _result_item(name, value, verdict) for name, value, verdict, _ in document.results
     )
     for block in shown(document.chart, document.table):
         yield from _content(block)
@@ -178,7 +178,8 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
     yield from (escaped(str(warning)) for warning in document.warnings)
     yield _code_block(document.next_command or "")
     for block in shown(*document.blocks):
-        yield block.heading and f"## {escaped(block.heading)}"
+        if block.heading:
+            yield f"## {escaped(block.heading)}"
         yield from _content(block)
     for block in shown(*document.details) if has_charts else ():
         yield f"<details><summary>{_with_code(block.heading)}</summary>"
@@ -186,6 +187,13 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
         yield "</details>"
     footnote = printable(document.footnote).splitlines()
     yield "\n".join(f"> {_escape_start(_escape_plain(line.strip()))}  " for line in footnote)
+
+
+def _result_item(name: str, value: str, verdict: str) -> str:
+    item = f"- **{escaped(name)}:** {escaped(value)}"
+    if verdict:
+        item += f" (**{escaped(verdict)}**)"
+    return item
 
 
 def _status_line(document: Document) -> Iterator[str]:
@@ -265,9 +273,16 @@ def sentence_of(markdown: str) -> str:
     """Return the sentence of the document that `render_markdown` made this text from."""
     title = markdown.partition("\n")[0].removeprefix("# ")
     escape_or_code = r"\\([^\w\s]|_)|(&lt;)|(`+).+?(?<!`)\3(?!`)"
-    return re.sub(
-        escape_or_code, lambda match: match[1] or unescape(match[2] or "") or match[0], title
-    )
+
+    def unescaped(match: re.Match[str]) -> str:
+        character, entity, _ = match.groups()
+        if character:
+            return character
+        if entity:
+            return unescape(entity)
+        return match[0]  # a code span has no escapes
+
+    return re.sub(escape_or_code, unescaped, title)
 
 
 # --------------------------------------------------------------------------------------------------

@@ -92,7 +92,7 @@ def settings(run: Run, **changes: Any) -> ClusterInfo:
         "engine_program": manifest.engine_program,
         **{name: value for name, value in flattened(manifest).items() if name != "engine"},
         "followers": manifest.followers,
-        "relay_ms": manifest.relay_ms and round(manifest.relay_ms, 2),
+        "relay_ms": None if manifest.relay_ms is None else round(manifest.relay_ms, 2),
         "leader_url": manifest.leader_url if wording.is_attached(manifest) else "",
         "seed": manifest.seed,
     }
@@ -125,12 +125,12 @@ def every_trial(run: Run) -> Table:
         Column("offered/s", [fixed(row.offered_rate, 1) for row in rows]),
         Column("achieved/s", [fixed(row.achieved_rate, 1) for row in rows]),
         Column("dropped", [f"{row.dropped:,}" for row in rows]),
-        Column(
-            "p99 send delay (ms)",
-            [fixed(row.send_delay_ms.p99, 2) for row in rows],
-        ),
-        *[Column("p99 scheduling lag (ms)", [fixed(row.generator_lag_ms, 2) for row in rows])]
-        * has_event_loop,
+        Column("p99 send delay (ms)", [fixed(row.send_delay_ms.p99, 2) for row in rows]),
+    ]
+    if has_event_loop:
+        lags = [fixed(row.generator_lag_ms, 2) for row in rows]
+        columns.append(Column("p99 scheduling lag (ms)", lags))
+    columns += [
         Column(
             "load generator CPU",
             [ABSENT if (cpu := row.generator_cpu_share) is None else f"{cpu:.0%}" for row in rows],
@@ -157,7 +157,7 @@ def name_column(heading: str, names: Sequence[str]) -> Column:
     for name in sorted({*names}):
         look_alikes.setdefault(shortened(name), []).append(name)
     short = {
-        name: text + f" #{number}" * (len(group) > 1)
+        name: f"{text} #{number}" if len(group) > 1 else text
         for text, group in look_alikes.items()
         for number, name in enumerate(group, 1)
     }

@@ -198,7 +198,9 @@ def password_of(spec: ClusterSpec, password_file: Path | None = None) -> str:
         return background.secret
     names = [PASSWORD_VARIABLE, engine.password_variable or PASSWORD_VARIABLE]
     password = next(filter(None, map(os.environ.get, names)), "")
-    return password or (engine.stored_password(spec.attached.url) if spec.attached else "")
+    if not password and spec.attached:
+        return engine.stored_password(spec.attached.url)
+    return password
 
 
 def _read_password(path: Path) -> str:

@@ -67,11 +67,12 @@ def rates_of(scenario: Scenario, pilot: Pilot) -> list[float]:
 def forecast(scenario: Scenario, pilot: Pilot) -> str:
     """Return the sentence with which a dry run announces the pilot."""
     lowest = exact(rates_of(scenario, pilot)[-1])
-    longer = f", and lengthen trials to at most {exact(LONGEST_TRIAL_S)} s" * pilot.may_lengthen
+    remedy = f"lower the rate to no less than {lowest}/s"
+    if pilot.may_lengthen:
+        remedy += f", and lengthen trials to at most {exact(LONGEST_TRIAL_S)} s"
     return (
         f"If this machine or the cluster cannot sustain {exact(pilot.default_rate_per_s)} "
-        f"requests/s, a pilot will lower the rate to no less than {lowest}/s{longer}. Pass --rate "
-        "to prevent that."
+        f"requests/s, a pilot will {remedy}. Pass --rate to prevent that."
     )
 
 

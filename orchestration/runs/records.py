@@ -315,7 +315,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @property
     def observed_clusters(self) -> tuple[ClusterSpec, ...]:
         """`clusters`, with the values that the nodes reported where a spec leaves them open."""
-        links = self.links or (same_links(1, self.delay_ms) if self.delay_ms else ())
+        links = self.links
+        if not links and self.delay_ms:
+            links = same_links(1, self.delay_ms)
         ack = cast("Ack", self.ack if self.ack in get_args(Ack) else "")
         is_model_known = bool(links) and self.delay_model in DELAY_MODELS
         delay_model = cast("DelayModel", self.delay_model) if is_model_known else None

@@ -96,16 +96,19 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
     rate, because it can cause both. CPU contention and bursts come last: they make latencies
     invalid, but a missed rate is still a result.
     """
-    return (
-        _find_invalid(evidence)
-        or _find_miscount(evidence)
-        or _find_generator(evidence)
-        or _find_errors(evidence)
-        or _find_rate(evidence)
-        or _find_machine(evidence)
-        or _find_bursts(evidence)
-        or ("ok", None)
+    rules = (
+        _find_invalid,
+        _find_miscount,
+        _find_generator,
+        _find_errors,
+        _find_rate,
+        _find_machine,
+        _find_bursts,
     )
+    for rule in rules:
+        if finding := rule(evidence):
+            return finding
+    return "ok", None
 
 
 def generator_share(trials: Sequence[Evidence | TrialRow], name: str) -> float:

@@ -39,10 +39,13 @@ def drawn_faults(run: ChaosRun) -> list[str]:
 def draw_faults(run: ChaosRun, footnote: str) -> Figure:
     faults = drawn_faults(run)
     width, height = MAIN_SIZE_INCHES
+    subtitle = ""
+    if any(fault != SILENT_FOLLOWER for fault in faults):
+        subtitle = "Shading lasts from the fault to the promotion."
     with charts.style():
         figure = charts.new_figure(
             "Write throughput around each fault",
-            "Shading lasts from the fault to the promotion." * bool({*faults} - {SILENT_FOLLOWER}),
+            subtitle,
             footnote,
             (width, max(height, PANEL_INCHES * len(faults))),
         )
@@ -129,7 +132,7 @@ def response_times(run: ChaosRun, fault: str) -> Curves:
             for name in sections.PERCENTILES
         },
         x_label="seconds since the fault",
-        shades=[(0, _median_promotion_s(run, fault))] * has_failover,
+        shades=[(0, _median_promotion_s(run, fault))] if has_failover else [],
         colours={f"k={k}": _colour(run, k) for k in run.manifest.plan.quorums},
     )
 

@@ -153,11 +153,12 @@ def dry_run(plan: ChaosPlan, *, is_json: bool, pilot: Pilot | None = None) -> in
         f"Cluster: {describe_cluster(plan)}.",
         f"Write quorums: {series(f'k={k}' for k in plan.quorums)}.",
         f"Faults: {plan.kills:,} per write quorum ({faults}), each injected {moment}.",
-        *[f"Failover: {promotion_rule(plan)}."] * bool(plan.leader_faults),
-        *([forecast(pilot)] if pilot and pilot.rate_per_s is None else []),
-        f"Seed: {plan.seed}.",
-        _duration(plan),
     ]
+    if plan.leader_faults:
+        lines.append(f"Failover: {promotion_rule(plan)}.")
+    if pilot and pilot.rate_per_s is None:
+        lines.append(forecast(pilot))
+    lines += [f"Seed: {plan.seed}.", _duration(plan)]
     make_console().print("\n".join(lines), soft_wrap=True)
     return 0
 
@@ -325,8 +326,10 @@ def _run_on_cluster(
                 progress.show(f"k={cluster_run.k}: checking the history")
                 rounds, part = judge_part(cluster_run, rounds, histories, final_state)
                 _record(cluster_run, rounds, part)
-                left = f" ({progress.time_left()})" * (is_complete and bool(progress.time_left()))
-                progress.say(_describe_part(rounds, part) + left, is_result=True)
+                result = _describe_part(rounds, part)
+                if is_complete and (time_left := progress.time_left()):
+                    result += f" ({time_left})"
+                progress.say(result, is_result=True)
             cluster_run.run.remove_node_data()
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration import shell
-from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.guarantees import Layout, failures_with_majority, guarantees
 from orchestration.analysis.links import leaders_zone, same_links, zones_of_nodes
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
@@ -133,7 +133,9 @@ class ChaosPlan:
     @property
     def most_taken(self) -> int:
         """The most followers that fail together with the leader."""
-        return self.further + len(self.neighbours) * ("zone" in self.faults)
+        if "zone" in self.faults:
+            return self.further + len(self.neighbours)
+        return self.further
 
     @property
     def leader_faults(self) -> list[Fault]:
@@ -156,7 +158,10 @@ class ChaosPlan:
         """How many followers the leader has after a fault, until the failed nodes are restored."""
         if fault == SILENT_FOLLOWER:
             return self.cluster.followers - 1
-        return self.cluster.followers - 1 - self.further - len(self.neighbours) * (fault == "zone")
+        left = self.cluster.followers - 1 - self.further
+        if fault == "zone":
+            left -= len(self.neighbours)
+        return left
 
     def forecast_ms(self, k: int) -> float | None:
         """How long an acknowledged write is only in the leader's zone; None without such faults."""
@@ -172,7 +177,8 @@ class ChaosPlan:
     def expected_s(self) -> float:
         election_s = self.engine.election_s
         rounds_s = [
-            ROUND_S[fault] + election_s * (fault not in WITHOUT_ELECTION) for fault in self.faults
+            ROUND_S[fault] if fault in WITHOUT_ELECTION else ROUND_S[fault] + election_s
+            for fault in self.faults
         ]
         mean_round_s = sum(rounds_s) / len(rounds_s)
         return sum(START_S + kills * mean_round_s for _, kills in self.clusters())
@@ -194,7 +200,10 @@ class ChaosPlan:
         """The k and the number of faults of each cluster, in order."""
         most = self.most_kills
         full, rest = divmod(self.kills, most)
-        return [(k, kills) for k in self.quorums for kills in [most] * full + [rest] * (rest > 0)]
+        kills_per_cluster = [most for _ in range(full)]
+        if rest:
+            kills_per_cluster.append(rest)
+        return [(k, kills) for k in self.quorums for kills in kills_per_cluster]
 
     def planned_faults(self, k: int, part: int, kills: int) -> list[PlannedFault]:
         """The faults of one cluster, the ``part``-th of the run."""
@@ -302,7 +311,7 @@ def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
     if engine.agent_of:  # it refuses to promote a follower that may lack a write
         most = min(engine.failures_without_force(plan.cluster.followers, k) for k in plan.quorums)
     elif engine.promotes == (OWN_RULE,):  # a majority of all members has to be left to elect
-        most = plan.cluster.followers // 2 - 1
+        most = failures_with_majority(plan.cluster.followers) - 1
         if most < 0:
             raise UsageError(
                 f"{engine.name} needs a majority of its members to elect a new "
@@ -411,11 +420,13 @@ def check_place(request: ChaosRequest) -> None:
     elif request.faults is not None and not {*_names(request.faults)} <= possible:
         option = f"--faults {request.faults}"
     if option:
-        lagging = " It can also partition followers (--lagging)." * ("isolate" in possible)
-        raise UsageError(
+        message = (
             f"{option} cannot be used with --attach. In an existing cluster, chaos can inject only "
-            f"--faults {','.join(engine.attached_faults)}.{lagging}"
+            f"--faults {','.join(engine.attached_faults)}."
         )
+        if "isolate" in possible:
+            message += " It can also partition followers (--lagging)."
+        raise UsageError(message)
 
 
 def make_attached_plan(

@@ -107,14 +107,17 @@ def _judgement(plan: ChaosPlan, summary: ChaosSummary) -> Judgement:
     is_partial = summary.status != "complete"
     if tone == "good" and (is_partial or results.exposure(summary.outcomes, plan)):
         tone = "doubtful"
-    return Judgement("Verdict", text + f", {summary.status}" * is_partial, tone)
+    if is_partial:
+        text += f", {summary.status}"
+    return Judgement("Verdict", text, tone)
 
 
 def _results(plan: ChaosPlan, summary: ChaosSummary) -> Iterator[Result]:
     engine = plan.engine
     faults = series(dict.fromkeys(fault_name(fault, engine) for fault in plan.faults))
-    further = f", each with a crash of {count(plan.further, engine.follower_noun)}"
-    yield Result("Faults", faults + further * bool(plan.further))
+    if plan.further:
+        faults += f", each with a crash of {count(plan.further, engine.follower_noun)}"
+    yield Result("Faults", faults)
     bounds = {
         outcome.k: bound
         for outcome in summary.outcomes
@@ -141,8 +144,10 @@ def _warnings(run: ChaosRun, summary: ChaosSummary) -> Iterator[Caution]:
             f"Add a {plan.engine.follower_noun} or lower k.",
         )
     untested = format_quorums({*plan.quorums} - {outcome.k for outcome in outcomes})
-    if untested or summary.status != "complete":
-        yield Caution(f"The run is incomplete{f', without k={untested}' * bool(untested)}.")
+    if untested:
+        yield Caution(f"The run is incomplete, without k={untested}.")
+    elif summary.status != "complete":
+        yield Caution("The run is incomplete.")
     if pilot and not pilot.is_sustained:
         yield Caution("This machine was overloaded, so downtimes are too long.", "Use more cores.")
     if saved := [part.data for part in run.parts if part.data][-MOST_VIOLATED:]:
@@ -173,21 +178,18 @@ def _main_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     losses = [*map(results.failovers_with_loss, outcomes)]
     lost = [f"{outcome.lost:,} of {outcome.acknowledged:,}" for outcome in outcomes]
     forced = [f"{outcome.forced:,} of {outcome.faults:,}" for outcome in outcomes]
-    return Table(
-        columns=[
-            _quorums(outcomes),
-            *[Column("failovers with\ndata loss", losses)] * bool(plan.leader_faults),
-            Column("lost writes", lost, rank=1),
-            *[Column("forced\npromotions", forced, rank=2)] * is_promoter,
-            Column(
-                "write downtime" + "\nafter detection" * is_promoter,
-                [*map(_worst_downtime, outcomes)],
-            ),
-        ],
-        caption="Downtime is the median for the worst type of fault."
-        + " A forced promotion risks data loss, even if none was observed." * is_promoter,
-        look="main",
-    )
+    columns = [_quorums(outcomes)]
+    if plan.leader_faults:
+        columns.append(Column("failovers with\ndata loss", losses))
+    columns.append(Column("lost writes", lost, rank=1))
+    downtime_heading = "write downtime"
+    caption = "Downtime is the median for the worst type of fault."
+    if is_promoter:
+        columns.append(Column("forced\npromotions", forced, rank=2))
+        downtime_heading += "\nafter detection"
+        caption += " A forced promotion risks data loss, even if none was observed."
+    columns.append(Column(downtime_heading, [*map(_worst_downtime, outcomes)]))
+    return Table(columns=columns, caption=caption, look="main")
 
 
 def _worst_downtime(outcome: QuorumOutcome) -> str:
@@ -228,13 +230,16 @@ def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
         Column(fault_name(fault, engine), [outcome.outage_in_words(fault) for outcome in outcomes])
         for fault in faults
     ]
+    caption = (
+        "This is the median time without an acknowledged write. In a split brain, the old "
+        f"{engine.leader_noun} keeps acknowledging writes that are then lost. "
+    )
+    if plan.leader_faults:
+        caption += engine.promotion_note
     return Table(
         heading="Write downtime (RTO)",
         columns=[_quorums(outcomes), *downtimes] if downtimes else [],
-        caption="This is the median time without an acknowledged write. In a split brain, the old "
-        f"{engine.leader_noun} keeps acknowledging writes that are then lost. "
-        + engine.promotion_note
-        * bool(plan.leader_faults),
+        caption=caption,
     )
 
 
@@ -259,19 +264,20 @@ def _checks_table(summary: ChaosSummary) -> Table:
 
 def _writes_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     outcomes = summary.outcomes
-    in_doubt = [
-        Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in outcomes]),
-        Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in outcomes]),
+    columns = [
+        _quorums(outcomes),
+        Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in outcomes]),
+        Column("lost", [f"{outcome.lost:,}" for outcome in outcomes]),
+        Column("lost after promotion", [f"{outcome.lost_late:,}" for outcome in outcomes]),
     ]
+    if plan.engine.is_idempotent:
+        columns += [
+            Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in outcomes]),
+            Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in outcomes]),
+        ]
     return Table(
         heading="Writes",
-        columns=[
-            _quorums(outcomes),
-            Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in outcomes]),
-            Column("lost", [f"{outcome.lost:,}" for outcome in outcomes]),
-            Column("lost after promotion", [f"{outcome.lost_late:,}" for outcome in outcomes]),
-            *in_doubt * plan.engine.is_idempotent,
-        ],
+        columns=columns,
         caption="A write in doubt was never acknowledged, so it does not count as lost.",
     )
 
@@ -352,27 +358,32 @@ def promotion_rule(plan: ChaosPlan) -> str:
 
 def _method(manifest: ChaosManifest) -> Prose:
     plan, engine = manifest.plan, manifest.plan.engine
-    paragraphs = [
-        f"The test ran {describe_cluster(plan)}. It does not cover power failures.",
-        f"In each failover, {promotion_rule(plan)}." * bool(plan.leader_faults),
+    paragraphs = [f"The test ran {describe_cluster(plan)}. It does not cover power failures."]
+    if plan.leader_faults:
+        paragraphs.append(f"In each failover, {promotion_rule(plan)}.")
+    paragraphs += [
         "Two thirds of the writes go to keys that are written once. Only those are checked.",
         f"Acknowledgment: {wording.ack_meaning(plan.cluster.ack, plan.cluster.engine)}.",
-        engine.promise and f"Documented guarantee: {engine.promise}",
-        manifest.pilot.describe() if manifest.pilot else "",
     ]
-    return Prose(heading="Method", paragraphs=[*filter(None, paragraphs)])
+    if engine.promise:
+        paragraphs.append(f"Documented guarantee: {engine.promise}")
+    if manifest.pilot and (pilot := manifest.pilot.describe()):
+        paragraphs.append(pilot)
+    return Prose(heading="Method", paragraphs=paragraphs)
 
 
 def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
     plan, engine = manifest.plan, manifest.plan.engine
     layout, followers = plan.layout, plural(engine.follower_noun)
+    zones = ""
+    if any(layout.zones):
+        zones = ", ".join(zone or "none" for zone in layout.zones)
     settings = {
         "engine": manifest.engine_version or plan.cluster.engine,
         "existing cluster": plan.cluster.attached.url if plan.cluster.attached else "",
         followers: str(plan.cluster.followers),
         f"zone of the {engine.leader_noun}": layout.leader_zone,
-        f"zones of the {followers}": ", ".join(zone or "none" for zone in layout.zones)
-        * any(layout.zones),
+        f"zones of the {followers}": zones,
         "engine settings": ", ".join(plan.cluster.assignments),
         f"lagging {followers}": str(plan.lagging),
         "most nodes down at once": str(plan.most_taken + 1),

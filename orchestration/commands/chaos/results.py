@@ -427,6 +427,9 @@ def _outcome_at(
     writes_per_s = statistics.median(
         [round_.writes_per_s or round_.recent for round_ in rounds] or [0.0]
     )
+    forecast = None
+    if exposed_ms is not None:
+        forecast = exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE
     return QuorumOutcome(
         k=k,
         verdict=verdict,
@@ -460,7 +463,7 @@ def _outcome_at(
         lost_late=sum(round_.lost_late for round_ in rounds),
         refused=sum(round_.is_refused for round_ in rounds),
         forced=sum(round_.is_refused for round_ in failovers),
-        forecast=exposed_ms and exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE,
+        forecast=forecast,
     )
 
 
@@ -487,8 +490,9 @@ def _doubts(rounds: Sequence[Round], counted: Sequence[Round], parts: Sequence[P
         clauses.append("no fault was completed")
     elif len(counted) < MIN_COUNTED_FRACTION * len(rounds):
         is_aimed = any(fault.aim_ms is not None for fault in rounds)
+        how_many = f"only {len(counted):,}" if counted else "0"
         clauses.append(
-            f"{'only ' * bool(counted)}{len(counted):,} of {count(len(rounds), 'fault')} occurred "
+            f"{how_many} of {count(len(rounds), 'fault')} occurred "
             f"{counting_condition(is_aimed=is_aimed)}"
         )
     if any(part.verdict == "unknown" for part in parts):
@@ -563,20 +567,23 @@ def headline(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
 
 def _finding(outcome: QuorumOutcome, plan: ChaosPlan) -> str:
     if outcome.lost:
-        return "Failovers lost data" + ", as expected," * (not plan.keeps_writes(outcome.k))
+        is_expected = not plan.keeps_writes(outcome.k)
+        return "Failovers lost data, as expected," if is_expected else "Failovers lost data"
     if outcome.verdict == "violated":
         return "A consistency check failed"
     if outcome.verdict == "unknown":
         return "The result is unknown"
     if outcome.faults:
         return "No data was lost"
-    pause = "for " * (not outcome.is_blocked) + outcome.outage_in_words(SILENT_FOLLOWER)
-    return f"Writes paused {pause}"
+    pause = outcome.outage_in_words(SILENT_FOLLOWER)
+    return f"Writes paused {pause}" if outcome.is_blocked else f"Writes paused for {pause}"
 
 
 def _replication(quorums: Sequence[int], engine: Engine) -> str:
     """Return "when waiting for 1 or 2 standbys (k=1-2)"."""
-    modes = ["with asynchronous replication"] * (0 in quorums)
+    modes = []
+    if 0 in quorums:
+        modes.append("with asynchronous replication")
     if waiting := sorted({*quorums} - {0}):
         followers = [*map(str, waiting[:-1]), count(waiting[-1], engine.follower_noun)]
         modes.append(f"when waiting for {series(followers, 'or')}")
@@ -590,7 +597,9 @@ def exposure(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
         for outcome in outcomes
         if outcome.faults and not outcome.lost and not plan.keeps_writes(outcome.k)
     )
-    return lucky and (
+    if not lucky:
+        return ""
+    return (
         f"Data loss is still possible at k={lucky}, because these faults can take down every "
         "copy of a write."
     )

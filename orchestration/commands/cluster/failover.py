@@ -64,7 +64,7 @@ def failover(
                     _print_result(console, result)
                     problem = "" if result.accepts_writes else result.write_problem
     if is_json:
-        print_document({**plan.document, "promotion": result and result.document})
+        print_document({**plan.document, "promotion": result.document if result else None})
     if problem:
         print_problem(problem)
     return ExitCode.UNKNOWN if problem else ExitCode.OK

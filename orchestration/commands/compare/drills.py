@@ -238,7 +238,9 @@ def _draw(metrics: dict[str, Metric], footnote: str) -> "Figure":
         panels = figure.subplots(len(metrics), gridspec_kw={"hspace": 0.7, "top": 0.8})
         for axes, (name, metric) in zip(panels, metrics.items(), strict=True):
             spans = [metric.base, metric.new]
-            worst = [span and msgspec.structs.replace(span, least=span.most) for span in spans]
+            worst = [
+                msgspec.structs.replace(span, least=span.most) if span else None for span in spans
+            ]
             lengths = [span.extremes[-1].most if span else 0 for span in spans]
             bars = axes.barh([*RUN_COLOURS], lengths, color=[*RUN_COLOURS.values()])
             axes.bar_label(bars, [_text(name, span) for span in worst], padding=4)

@@ -148,13 +148,17 @@ def _full_table(heading: str, rows: Sequence[Row], runs: Mapping[str, Run]) -> T
         *_columns(rows, runs),
         Column("95% CI", [_span(row.metric.change_percent) for row in rows]),
         Column("noise floor", [_span(both_ways(floor) if floor else None) for floor in floors]),
-        *[words("reason", reasons)] * any(reasons),
     ]
+    if any(reasons):
+        columns.append(words("reason", reasons))
     return Table(heading=heading, columns=columns, look="named")
 
 
 def _name(row: Row) -> str:
-    return f"{row.quorum}: {metric_name(row.name)}" + f" of {row.request}" * bool(row.request)
+    name = f"{row.quorum}: {metric_name(row.name)}"
+    if row.request:
+        name += f" of {row.request}"
+    return name
 
 
 def _values(rows: Sequence[Row], side: str, run: Run) -> Iterator[str]:
@@ -180,8 +184,15 @@ def _doubtful(rows: Sequence[Row], run: Run) -> Iterator[Shown | None]:
 
 def _span(ends: Sequence[float] | None) -> str:
     """Return "+10.9% to +23.7%"."""
-    texts = [">" * (end > WIDE_PERCENT) + percent(min(end, WIDE_PERCENT)) for end in ends or ()]
-    return f"{texts[0]} to {texts[-1]}" if texts else ABSENT
+    if not ends:
+        return ABSENT
+    return f"{_capped_percent(ends[0])} to {_capped_percent(ends[-1])}"
+
+
+def _capped_percent(change: float) -> str:
+    if change > WIDE_PERCENT:
+        return f">{percent(WIDE_PERCENT)}"
+    return percent(change)
 
 
 def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Caution]:
@@ -192,11 +203,13 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
         for configuration in comparison.configurations
         if not configuration.figures["mean"].reason
     ]
-    places = (
-        (f"{name} at {row.quorum}" + f" ({row.name})" * (row.key in valid), value)
-        for name, values in doubtful.items()
-        for row, value in zip(unknown, values, strict=True)
-    )
+    places = []
+    for name, values in doubtful.items():
+        for row, value in zip(unknown, values, strict=True):
+            place = f"{name} at {row.quorum}"
+            if row.key in valid:
+                place += f" ({row.name})"
+            places.append((place, value))
     yield from cautions(places, runs["NEW"].manifest.engine)
     shared = [configuration.key for configuration in comparison.configurations]
     keys = [*shared, *comparison.only_in_base, *comparison.only_in_new]
@@ -217,16 +230,20 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
         min(configuration.trials) == TRIALS_NEEDED for configuration in comparison.configurations
     ):
         yield Caution(f"With {TRIALS_NEEDED} trials, the noise floor is wide.", "Try `--trials 5`.")
-    requests = [row for row in unknown if row.request and row.key in valid]
+    yield from _one_sided_requests([row for row in unknown if row.request and row.key in valid])
+    yield from (Caution(note, mark="Note:") for note in comparison.notes)
+
+
+def _one_sided_requests(requests: Sequence[Row]) -> Iterator[Caution]:
     for run, names in (
         ("BASE", sorted({row.request for row in requests if row.metric.base})),
         ("NEW", sorted({row.request for row in requests if row.metric.new})),
     ):
         shown = [literal(shortened(name)) for name in names[:NAMES_IN_WARNING]]
+        if len(names) > len(shown):
+            shown.append("others")
         if shown:
-            others = ["others"] * (len(names) > len(shown))
-            yield Caution(f"Only {run} has a valid latency for {series(shown + others)}.")
-    yield from (Caution(note, mark="Note:") for note in comparison.notes)
+            yield Caution(f"Only {run} has a valid latency for {series(shown)}.")
 
 
 def _curves(comparison: Comparison) -> Curves:
@@ -305,7 +322,7 @@ def _draw_change(axes: Axes, row: int, metric: MetricChange) -> None:
         return
     low, estimate, high = metric.change_percent
     axes.fill_between(both_ways(metric.floor_percent), row - 0.3, row + 0.3, color=PALE, lw=0)
-    colour = VERMILLION if metric.verdict in WORSE else BLUE if metric.verdict in BETTER else INK
+    colour = _colour_of(metric)
     left, right = axes.get_xlim()
     bar = [min(max(end, left), right) for end in (low, high)]
     axes.plot(bar, [row, row], color=colour, lw=2, solid_capstyle="butt")
@@ -314,6 +331,14 @@ def _draw_change(axes: Axes, row: int, metric: MetricChange) -> None:
             axes.plot([limit], [row], marker, ms=6, color=colour, clip_on=False)
     inside = "white" if metric.verdict == "unclear" else colour
     axes.plot([estimate], [row], "o", ms=8, color=colour, mfc=inside)
+
+
+def _colour_of(metric: MetricChange) -> str:
+    if metric.verdict in WORSE:
+        return VERMILLION
+    if metric.verdict in BETTER:
+        return BLUE
+    return INK
 
 
 # --------------------------------------------------------------------------------------------------
@@ -337,14 +362,11 @@ def draw_spectra(comparison: Comparison, base: Run, new: Run, footnote: str) -> 
     ]
     drawn = [(name, curves) for name, curves in panels if all(len(x) for x, _ in curves)]
     shown = drawn[:MOST_PANELS]
-    left_out = f" Only the first {MOST_PANELS} of {len(drawn)} configurations are shown."
+    subtitle = "Latency in ms by percentile, over all trials. BASE is gray, and NEW is purple."
+    if len(drawn) > len(shown):
+        subtitle += f" Only the first {MOST_PANELS} of {len(drawn)} configurations are shown."
     with report_charts.style():
-        figure = report_charts.new_figure(
-            SPECTRA_TITLE,
-            "Latency in ms by percentile, over all trials. BASE is gray, and NEW is purple."
-            + left_out * (len(drawn) > len(shown)),
-            footnote,
-        )
+        figure = report_charts.new_figure(SPECTRA_TITLE, subtitle, footnote)
         if not shown:
             figure.text(0.5, 0.5, "There are too few samples.", ha="center", color=GREY)
             return figure

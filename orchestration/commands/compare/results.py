@@ -250,13 +250,13 @@ def _different_rates(base: Run, new: Run) -> str:
     # The lower rate is the one that both can sustain.
     lower, higher = ("BASE", "NEW") if rates[0] < rates[1] else ("NEW", "BASE")
     options = " ".join(f"{name} {value}" for name, value in load_options(runs[lower]).items())
-    warning = " The lower rate of NEW may itself be a regression." * (
-        lower == "NEW" and "NEW" in piloted
-    )
-    return (
+    problem = (
         f"BASE ran at {exact(rates[0])} requests/s and NEW at {exact(rates[1])}, because a pilot "
-        f"chose the rate of {series(piloted)}.{warning} Repeat {higher} with {code(options)}."
+        f"chose the rate of {series(piloted)}."
     )
+    if lower == "NEW" and "NEW" in piloted:
+        problem += " The lower rate of NEW may itself be a regression."
+    return f"{problem} Repeat {higher} with {code(options)}."
 
 
 def _compare_metric(
@@ -300,11 +300,10 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
     elif not all(run.manifest.machine.get("machine_id") for run in (base, new)):
         yield "A machine ID is missing, so the machines may differ."
     if any(row.metric.floor_source == "assumed" for row in comparison.rows if not row.request):
-        margin = " and `--margin` has no effect" * (comparison.margin_percent is not None)
-        yield (
-            f"Without a matching calibration, changes below {exact(ASSUMED_PERCENT)}% count as "
-            f"noise{margin}. Run `quorumeter calibrate`."
-        )
+        effect = f"changes below {exact(ASSUMED_PERCENT)}% count as noise"
+        if comparison.margin_percent is not None:
+            effect += " and `--margin` has no effect"
+        yield f"Without a matching calibration, {effect}. Run `quorumeter calibrate`."
 
 
 def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
@@ -395,8 +394,10 @@ def _headline(comparison: Comparison) -> Iterator[str]:
     if not metrics:
         yield "No metric of NEW can be compared with BASE."
     elif row := largest_change(comparison.rows):
-        subject = metric_name(row.name) + " latency" * (row.name in STATISTICS)
-        request = f" of {code(shortened(row.request, 60))}" * bool(row.request)
+        subject = metric_name(row.name)
+        if row.name in STATISTICS:
+            subject += " latency"
+        request = f" of {code(shortened(row.request, 60))}" if row.request else ""
         size = percent(abs(row.metric.estimate), sign=False)
         direction = "higher" if row.metric.estimate > 0 else "lower"
         worse, better = (sum(map(verdicts.count, group)) or "none" for group in (WORSE, BETTER))

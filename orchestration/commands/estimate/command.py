@@ -60,7 +60,9 @@ def run(
     primary: Observer = import_module(engine.observer).create_observer(engine, spec, context)
     console = make_console(stderr=is_json)
     options = shell.to_words({"--ack": ack, "--password-file": password_file, "--out": out})
-    command = ["quorumeter", "estimate", url, *options, *["--json"] * is_json]
+    command = ["quorumeter", "estimate", url, *options]
+    if is_json:
+        command.append("--json")
     try:
         state = primary.state()
         _show_state(console, state, primary.leader_url)

@@ -40,14 +40,12 @@ def read(folder: Path) -> EstimateRun:
 
 
 def document(run: EstimateRun, estimate: Prices) -> Document:
-    rows: list[tuple[str, Wait, str]] = [
-        (
-            f"k={quorum.k}{' (current)' * (quorum.k == run.quorum_in_force)}",
-            quorum,
-            f"{literal(quorum.last)} ({quorum.last_share:.0%})",
-        )
-        for quorum in estimate.quorums
-    ]
+    rows: list[tuple[str, Wait, str]] = []
+    for quorum in estimate.quorums:
+        label = f"k={quorum.k}"
+        if quorum.k == run.quorum_in_force:
+            label += " (current)"
+        rows.append((label, quorum, f"{literal(quorum.last)} ({quorum.last_share:.0%})"))
     rows += [(f"only {literal(standby.name)}", standby, "") for standby in estimate.standbys]
     decimals = latency_decimals(wait.wait_ms["p50"] for _, wait, _ in rows)
     latencies = (

@@ -133,7 +133,9 @@ def _latency(run: Run, k: int, point: Point, name: str) -> Shown | None:
     trials = [row for row in run.rows if (row.k, row.rate) == (k, point.rate)]
     recorded_ms = [value for row in trials if (value := getattr(row.response_ms, name))]
     shown = shown_latency(trials, name) if recorded_ms else None
-    return shown and Shown(getattr(point.response_ms, name) or median(recorded_ms), mark=shown.mark)
+    if shown is None:
+        return None
+    return Shown(getattr(point.response_ms, name) or median(recorded_ms), mark=shown.mark)
 
 
 def _latency_column(run: Run, points: Sequence[tuple[int, Point]], name: str) -> Column:
@@ -144,23 +146,25 @@ def _latency_column(run: Run, points: Sequence[tuple[int, Point]], name: str) ->
 
 def _main_table(summary: SaturationSummary) -> Table:
     results, base = summary.results, summary.results[0]
-    rates = [
-        saturate_results.sustained_in_words(result.found, result.rate)
-        + TOO_LOW * bool(result.limited_by)
-        for result in results
-    ]
+    rates = []
+    for result in results:
+        rate = saturate_results.sustained_in_words(result.found, result.rate)
+        if result.limited_by:
+            rate += TOO_LOW
+        rates.append(rate)
     shares = [saturate_results.share_in_words(result, base) for result in results]
     failed = [saturate_results.rate_in_words(result.next_rate) for result in results]
-    return Table(
-        columns=[
-            Column("k", [str(result.k) for result in results], is_key=True),
-            Column(f"max {summary.rate_unit}", rates),
-            *[Column(f"vs k={base.k}", shares)] * (len(results) > 1),
-            Column("trials passed", [*map(saturate_results.votes_in_words, results)], rank=2),
-            Column("next rate tried", failed, rank=3),
-        ],
-        look="main",
-    )
+    columns = [
+        Column("k", [str(result.k) for result in results], is_key=True),
+        Column(f"max {summary.rate_unit}", rates),
+    ]
+    if len(results) > 1:
+        columns.append(Column(f"vs k={base.k}", shares))
+    columns += [
+        Column("trials passed", [*map(saturate_results.votes_in_words, results)], rank=2),
+        Column("next rate tried", failed, rank=3),
+    ]
+    return Table(columns=columns, look="main")
 
 
 def _rates_table(run: Run, summary: SaturationSummary) -> Table:

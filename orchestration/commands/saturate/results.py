@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestration.analysis import search
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import FIGURES, Effect, effect_of
 from orchestration.config.thresholds import nouns_of
@@ -373,8 +374,10 @@ def _objective(summary: SaturationSummary) -> str:
 def _subject(summary: SaturationSummary) -> QuorumResult | None:
     """Return the result of the majority quorum, or else that of the largest k that has one."""
     decided = [result for result in summary.results if result.found != "unknown"]
-    majority = [result for result in decided if result.k == (summary.followers + 1) // 2]
-    return next(iter(majority or reversed(decided)), None)
+    for result in decided:
+        if result.k == majority_quorum(summary.followers):
+            return result
+    return decided[-1] if decided else None
 
 
 def title(summary: SaturationSummary) -> str:
@@ -388,8 +391,14 @@ def title(summary: SaturationSummary) -> str:
     if result.found == "none":
         lowest = rate_in_words(result.next_rate)
         return f"{subject} does not meet {objective}, even at {lowest} {unit}"
-    bound = "at least " * (result.found == "at-least" or bool(result.limited_by))
-    return f"{subject} sustains {bound}{rate_in_words(result.rate)} {unit} with {objective}"
+    rate = rate_in_words(result.rate)
+    if _is_lower_bound(result):
+        rate = f"at least {rate}"
+    return f"{subject} sustains {rate} {unit} with {objective}"
+
+
+def _is_lower_bound(result: QuorumResult) -> bool:
+    return result.found == "at-least" or bool(result.limited_by)
 
 
 def _headline(summary: SaturationSummary) -> str:
@@ -468,19 +477,27 @@ def rate_in_words(value: float | None) -> str:
 
 def sustained_in_words(outcome: SearchOutcome, rate_per_s: float | None) -> str:
     """Return 1,838, ≥ 1,838, none, or a dash."""
-    if outcome in {"none", "unknown"}:
-        return "none" if outcome == "none" else ABSENT
-    return f"{'≥ ' * (outcome == 'at-least')}{rate_in_words(rate_per_s)}"
+    if outcome == "none":
+        return "none"
+    if outcome == "unknown":
+        return ABSENT
+    if outcome == "at-least":
+        return f"≥ {rate_in_words(rate_per_s)}"
+    return rate_in_words(rate_per_s)
 
 
 def share_in_words(result: QuorumResult, base: QuorumResult) -> str:
     """Return the rate relative to that of the smallest k: 71%, ≤ 71%, or a dash."""
     if result.share is None:
         return ABSENT
-    is_low, is_high = (bool(part.limited_by) or part.found == "at-least" for part in (result, base))
-    if is_low and is_high:
-        return f"{result.share:.0%}{UNRELIABLE}"
-    return f"{'≥ ' * is_low}{'≤ ' * is_high}{result.share:.0%}"
+    percentage = f"{result.share:.0%}"
+    if _is_lower_bound(result) and _is_lower_bound(base):
+        return f"{percentage}{UNRELIABLE}"
+    if _is_lower_bound(result):
+        return f"≥ {percentage}"
+    if _is_lower_bound(base):
+        return f"≤ {percentage}"
+    return percentage
 
 
 def why_not_met(point: Point, objective: Threshold) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.commands.sweep import derived
 from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
@@ -195,7 +196,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
     label = f"{plural(engine.follower_noun)} waited for (k)"
-    names = {(followers + 1) // 2: "majority", followers: "all", 0: "async"}
+    names = {majority_quorum(followers): "majority", followers: "all", 0: "async"}
     if engine.quorum_is_of == "client":
         names = {k: _client_settings(run, k) for k in ks}
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from statistics import fmean
 from typing import TYPE_CHECKING
 
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import effect_of
 from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.requests import names_by_cost
@@ -61,7 +62,7 @@ def main_configuration(
     ks = {*planned, *(configuration.k for configuration in configurations)}
     if not configurations:
         return None
-    majority = (manifest.followers + 1) // 2
+    majority = majority_quorum(manifest.followers)
     k = majority if majority in ks else max(ks)
     # Configurations are sorted, with fsync last.
     return next(

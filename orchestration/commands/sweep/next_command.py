@@ -112,8 +112,9 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     manifest, first, engine = run.manifest, run.rows[0], wording.engine_of(run.manifest)
     delay = shell.value_of(command, "--delay")
     if {*first.links} <= {*(same_links(1, first.delay_ms) if first.delay_ms else ())}:
-        has_delay = engine.delay_ms and first.delay_ms and max(*first.delay_ms, *engine.delay_ms)
-        delay = ":".join(f"{end:.12g}" for end in first.delay_ms or ()) if has_delay else ""
+        delay = ""
+        if engine.delay_ms and first.delay_ms and max(*first.delay_ms, *engine.delay_ms) > 0:
+            delay = ":".join(f"{end:.12g}" for end in first.delay_ms)
     elif not delay:
         return None
     acks = list(dict.fromkeys(configuration.ack for configuration in configurations))

@@ -36,9 +36,10 @@ def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     guaranteed = guarantees_in(trial, engine)
     durability = _durability(guaranteed, ack, engine, run.manifest.revealed.manager)
     availability = _availability(guaranteed, trial, engine)
+    others = setting.others if setting else run.manifest.left_out_names
     # A majority has the write whoever acknowledged it, and an election needs a majority too.
-    others = setting.others if setting else run.manifest.left_out_names * (ack != "majority")
-    if trial.k and others:
+    is_majority = not setting and ack == "majority"
+    if trial.k and others and not is_majority:
         durability += f" {literal(series(others))} can count toward k, but would not be promoted."
     if trial.is_custom and guaranteed.failures_without_loss:
         durability += " Writes that the workload commits asynchronously are not covered."

@@ -90,12 +90,11 @@ def overview(
     base_k = min(configuration.k for configuration in configurations)
     for label, configuration in labeled(configurations):
         is_added = configuration.k != base_k
-        values = [
-            (request.shown_cost_ms if is_added else request.shown_ms.get("mean"))
-            if request
-            else None
-            for request in map(configuration.operations.get, names)
-        ]
+        requests = [configuration.operations.get(name) for name in names]
+        if is_added:
+            values = [request.shown_cost_ms if request else None for request in requests]
+        else:
+            values = [request.shown_ms.get("mean") if request else None for request in requests]
         cells = list(zip(values, decimals, strict=True))
         columns.append(
             Column(

@@ -111,6 +111,8 @@ def summarise(run: Run) -> Summary:
     if main and not doubt and verdict != "violated":
         last_trial = next(row for row in reversed(rows) if main.has(row))
         guarantees = protection(run, last_trial, main.ack)
+    if not doubt:
+        doubt = _doubt_about_cost(pooled_main) if pooled_main else None
     return Summary(
         run=manifest.run,
         engine=manifest.engine,
@@ -118,7 +120,7 @@ def summarise(run: Run) -> Summary:
         seed=manifest.seed,
         ack=manifest.ack,
         verdict=verdict,
-        doubt=doubt or (_doubt_about_cost(pooled_main) if pooled_main else None),
+        doubt=doubt,
         result=result_of(outcomes),
         status=manifest.status,
         planned_trials=manifest.planned_trials,
@@ -138,7 +140,8 @@ def summarise(run: Run) -> Summary:
 
 def _without_costs(configuration: Configuration) -> Configuration:
     shown = configuration.shown_cost_ms
-    shown = shown and Shown(shown.value, mark=shown.mark or UNRELIABLE)
+    if shown is not None:
+        shown = Shown(shown.value, mark=shown.mark or UNRELIABLE)
     return replace(configuration, cost_ms=None, disk_cost_ms=None, shown_cost_ms=shown)
 
 

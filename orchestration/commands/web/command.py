@@ -175,7 +175,9 @@ def _is_reachable(client: httpx.Client) -> bool:
 def _announce(
     url: str, secret: str, target: Target, engine: Engine, *, is_everywhere: bool
 ) -> None:
-    page = f"{url}{live.PAGE_PATH}{f'?secret={secret}' * bool(secret)}"
+    page = f"{url}{live.PAGE_PATH}"
+    if secret:
+        page += f"?secret={secret}"
     # A script that reads stdout expects Locust's own address, and appends routes to it.
     is_piped = not (secret or sys.stdout.isatty())
     make_console().print(url if is_piped else page, soft_wrap=True)

@@ -124,8 +124,10 @@ class Controller:
             return []
         if node.state in REPAIRS:
             return [REPAIRS[node.state]]
-        can_partition = self._engine.delays_own_links or bool(self._status.links)
-        return ["freeze", "kill", *["isolate"] * can_partition]
+        faults = ["freeze", "kill"]
+        if self._engine.delays_own_links or self._status.links:
+            faults.append("isolate")
+        return faults
 
     def _promotions_for(self, node: NodeStatus) -> list[str]:
         """Offer to promote a follower, or else to replace a leader that is down."""
@@ -139,7 +141,9 @@ class Controller:
             action, is_offered = "replace", is_manual and is_down
         if not is_offered:
             return []
-        return [action, *[FORCED_ACTIONS[action]] * (self._refused == Click(action, node.name))]
+        if self._refused == Click(action, node.name):
+            return [action, FORCED_ACTIONS[action]]
+        return [action]
 
     # --- clicks ---------------------------------------------------------------------------------
 

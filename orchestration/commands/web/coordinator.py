@@ -48,7 +48,10 @@ class PageCoordinator:
         self.is_stopping = threading.Event()
         self.may_start_load = False
         self.address_of: Callable[[str], str] = lambda leader_url: leader_url
-        self._polling, self._writing = threading.Lock(), threading.Lock()
+        # Keeps polls in order, so that an older view never replaces a newer one. It is taken first.
+        self._polling = threading.Lock()
+        # Guards changes of the model, and the page's state that is written from it.
+        self._writing = threading.Lock()
         self._start_s = time.monotonic()
         self._problem = self._ignored = ""
         self._current_click: Click | None = None

@@ -121,8 +121,10 @@ def _delays_text(delays: str) -> str:
     """Describe delays briefly; the button shows those of each link."""
     if "," in delays:
         return "link delay per follower"
-    if delays in {"", "0:0"}:
-        return delays and "no link delay"
+    if not delays:
+        return ""
+    if delays == "0:0":
+        return "no link delay"
     return "link delay " + delays.replace(":", "\N{EN DASH}") + " ms"
 
 
@@ -172,17 +174,21 @@ class PageModel:
         unit = "requests/s" if self.kind else "writes/s"
         client = "user" if self.counts_users else "client"
         load = f"{exact(offered.rate_per_s)} {unit}" if offered.rate_per_s else "load off"
-        faults = [
-            f"{self._title(card)}{f' ({leader})' * self._is_promoted(card)} {card.state}"
-            for card in view.cards
-            if card.state != NodeState.UP
-        ]
+        faults = [self._fault_text(card) for card in view.cards if card.state != NodeState.UP]
+        if not view.leader:
+            faults.append(f"no {leader}")
         return Configuration(
             view.k,
             view.delays,
             count(offered.users, client) if offered.users else load,
-            ", ".join(faults + [f"no {leader}"] * (not view.leader)),
+            ", ".join(faults),
         )
+
+    def _fault_text(self, card: Card) -> str:
+        title = self._title(card)
+        if self._is_promoted(card):
+            title += f" ({self._engine.leader_noun})"
+        return f"{title} {card.state}"
 
     def _title(self, card: Card) -> str:
         return wording.title_of(card, self._leader_name, self._engine)
@@ -251,7 +257,8 @@ class PageModel:
             return False
         if p50_ms is None or view.longest_delay_ms is None or len(view.reachable) < view.k:
             return False
-        expected_ms = predicted_ms or (view.longest_delay_ms if view.k else 0)
+        longest_wait_ms = view.longest_delay_ms if view.k else 0
+        expected_ms = predicted_ms or longest_wait_ms
         return p50_ms > 2 * expected_ms + OVERLOAD_MARGIN_MS
 
     def _row(self, configuration: Configuration) -> Row:
@@ -334,9 +341,14 @@ class PageModel:
     def _waits(self) -> list[dict[str, Any]]:
         waits = []
         for k, (wait_ms, zone) in enumerate(self.view.waits):
-            text = "too few writes" if wait_ms is None else ms(wait_ms) + (zone and f", {zone}")
             if is_blocked := k > len(self.view.reachable):
                 text = "no quorum"
+            elif wait_ms is None:
+                text = "too few writes"
+            elif zone:
+                text = f"{ms(wait_ms)}, {zone}"
+            else:
+                text = ms(wait_ms)
             waits.append({"ms": 0 if is_blocked else wait_ms, "text": text, "blocked": is_blocked})
         return waits
 

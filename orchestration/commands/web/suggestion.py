@@ -40,7 +40,7 @@ def sweep_options(spec: ClusterSpec, ack: str, password_file: Path | None) -> li
         ack: the level that the running nodes have.
     """
     options = cluster_options(spec, find(spec.engine), [ack])
-    return shell.to_words(options | {"--password-file": spec.attached and password_file})
+    return shell.to_words(options | {"--password-file": password_file if spec.attached else None})
 
 
 def custom_options(custom: CustomWorkload | None, init_file: Path | None) -> list[str]:

@@ -132,14 +132,15 @@ def name_of(node_id: str, engine: Engine) -> str:
 def title_of(card: Card, leader_name: str, engine: Engine) -> str:
     """The first leader keeps the ID "leader" after another node has been promoted."""
     is_replaced = card.name == "leader" and leader_name not in {"", card.name}
-    return f"{'old ' * is_replaced}{name_of(card.name, engine)}"
+    name = name_of(card.name, engine)
+    return f"old {name}" if is_replaced else name
 
 
 def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, str]:
     """Say what a failover did to acknowledged writes; ``lost`` is a lower bound."""
     name = name_of(failover.leader, engine)
     name = f"The original {name}" if failover.leader == "leader" else name
-    event = f"{name} was promoted{' (forced)' * failover.is_forced}."
+    event = f"{name} was promoted (forced)." if failover.is_forced else f"{name} was promoted."
     tone: Tone
     if lost:
         verb = "was" if lost == 1 else "were"

@@ -49,11 +49,12 @@ def describe(path: Path, samples: Samples) -> list[str]:
     figures = (min(times_ms), max(times_ms), statistics.median(times_ms))
     decimals = latency_decimals(figures[2:])
     low, high, median = (fixed(value, decimals) for value in figures)
-    skipped = f" Skipped {series(samples.skipped)}." * bool(samples.skipped)
     read = (
         f"Read {count(len(times_ms), 'round-trip time')} from {path} ({samples.source}): {low} to "
-        f"{high} ms, median {median} ms.{skipped}"
+        f"{high} ms, median {median} ms."
     )
+    if samples.skipped:
+        read += f" Skipped {series(samples.skipped)}."
     return [read, *(f"Warning: {path}: {warning}" for warning in samples.warnings)]
 
 
@@ -90,8 +91,10 @@ def _checked(samples: Samples) -> Samples:
         )
     is_whole = sum(time_ms.is_integer() for time_ms in times_ms) + coarse >= len(times_ms)
     if coarse or (is_whole and statistics.median(times_ms) < _COARSE_BELOW_MS):
-        below = f" ({coarse:,} of them are only known to be below 1 ms)" * bool(coarse)
-        samples.warnings.append(f"The times are rounded to whole milliseconds{below}. {_FINER}")
+        problem = "The times are rounded to whole milliseconds"
+        if coarse:
+            problem += f" ({coarse:,} of them are only known to be below 1 ms)"
+        samples.warnings.append(f"{problem}. {_FINER}")
     return samples
 
 

@@ -32,5 +32,6 @@ class Samples:
 
 def quoted(text: str) -> str:
     """Return the start of a line or value of the file, for a message."""
-    is_cut = len(text) > _QUOTED_CHARACTERS
-    return repr(text[:_QUOTED_CHARACTERS] + "..." * is_cut)
+    if len(text) > _QUOTED_CHARACTERS:
+        text = text[:_QUOTED_CHARACTERS] + "..."
+    return repr(text)

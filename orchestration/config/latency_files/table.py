@@ -262,12 +262,14 @@ def _samples(cells: Sequence[tuple[int, str]], title: str) -> Samples:
         for line, number, unit in values
     ]
     is_assumed = title_unit is None and any(unit is None for _, _, unit in values)
-    parts = [
-        f"column {quoted(title)}" if title else "one value per line",
-        f"in {title_unit.name}" if title_unit else "assumed to be in milliseconds" * is_assumed,
-        "with decimal commas" * (decimal_mark == ","),
-    ]
-    samples = Samples(", ".join(filter(None, parts)), times_ms, below_resolution=times_ms.count(0))
+    parts = [f"column {quoted(title)}" if title else "one value per line"]
+    if title_unit:
+        parts.append(f"in {title_unit.name}")
+    elif is_assumed:
+        parts.append("assumed to be in milliseconds")
+    if decimal_mark == ",":
+        parts.append("with decimal commas")
+    samples = Samples(", ".join(parts), times_ms, below_resolution=times_ms.count(0))
     low, high = _PLAUSIBLE_MS
     if times_ms and not low <= statistics.median(times_ms) <= high:
         advice = (

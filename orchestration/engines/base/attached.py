@@ -1,4 +1,8 @@
-"""Existing clusters, which a command uses and then leaves as it found them."""
+"""Existing clusters, which a command uses and then leaves as it found them.
+
+Invariant: a setting is in the cleanup journal before it is changed, and all writes go into a place
+that did not exist before. So either `stop` or a later command can undo a run.
+"""
 
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
@@ -160,8 +164,10 @@ class AttachedCluster(BaseCluster):
             ClusterError: No step can succeed.
         """
         self.check()  # if the server hangs, wait for it only once
+        if not setting:
+            return [self._remove_place]
         # The setting comes first, because commits that wait for a follower lock the place.
-        return [*[partial(self.restore, setting)] * bool(setting), self._remove_place]
+        return [partial(self.restore, setting), self._remove_place]
 
     def describe_recovery(self, setting: Mapping[str, str]) -> str:
         """Report what was cleaned up after a killed run."""

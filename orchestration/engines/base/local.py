@@ -489,7 +489,8 @@ class ElectingCluster(LocalCluster):
         super().spawn(command, url, index, **variables)
         if self._links is not None:
             path = self.pid_file_of(index)
-            self._links.request("member", index, self._children[index].pid, path and str(path))
+            pid_file = str(path) if path else None
+            self._links.request("member", index, self._children[index].pid, pid_file)
 
     def lead(self, url: str) -> None:
         super().lead(url)

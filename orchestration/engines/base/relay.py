@@ -108,6 +108,7 @@ class Members:
         self._cut_off: set[int] = set()
         # Both sockets of each connection, with the members at its ends.
         self._open: dict[socket.socket, set[int | None]] = {}
+        # Guards `_cut_off` and `_open`, so that no connection is added behind a cut.
         self._lock = threading.Lock()
 
     def address(self, member: int | None, target: int) -> int:
@@ -257,7 +258,7 @@ def main() -> None:
             case ["address", member, port]:
                 reply = [members.address(member, port)]
             case ["member", member, pid, pid_file]:
-                members.processes[member] = pid, pid_file and Path(pid_file)
+                members.processes[member] = (pid, Path(pid_file) if pid_file else None)
             case ["lead", member]:
                 members.leader = member
             case ["cut", member, is_on]:

@@ -14,6 +14,7 @@ from typing import Any
 import httpx
 
 from orchestration import shell
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import ElectingCluster
@@ -129,7 +130,7 @@ class EtcdCluster(EtcdServers, ElectingCluster):
 
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""
-        return Quorum(self.spec.followers // 2, self.spec.followers)
+        return Quorum(majority_quorum(self.spec.followers), self.spec.followers)
 
 
 def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]) -> list[str]:
@@ -202,7 +203,7 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
                 advice = f"Use the URL of the leader, {' or '.join(urls)}."
             raise ClusterError(f"{self.leader_url} is not the leader. {advice}")
         followers = sum(not member.get("isLearner") for member in members) - 1
-        return Quorum((followers + 1) // 2, followers, is_fixed=True)
+        return Quorum(majority_quorum(followers), followers, is_fixed=True)
 
     def ack(self) -> str:
         return "fsync"

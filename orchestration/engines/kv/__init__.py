@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING, Final
 
+from orchestration.analysis.guarantees import majority_of, majority_quorum
 from orchestration.engines.engine import Engine, Manual
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec
 from orchestration.errors import UsageError
@@ -24,8 +25,10 @@ class BuiltInStore(Engine):
 
     def failures_without_force(self, followers: int, k: int) -> int:
         """A promotion also needs a majority of the electors, which may include the old leader."""
-        electors = followers + (followers % 2 == 0)  # all nodes, or all but the first leader
-        return max(min(super().failures_without_force(followers, k), electors // 2 - 1), 0)
+        # The first leader is an elector only if that makes their number odd.
+        electors = followers if followers % 2 else followers + 1
+        spare_electors = electors - majority_of(electors) - 1  # besides the failed leader
+        return max(min(super().failures_without_force(followers, k), spare_electors), 0)
 
     def disk_faults(self, ack: Ack) -> tuple[str, ...]:
         return ("wipe", "full-disk") if ack == "fsync" else ()
@@ -43,7 +46,7 @@ class BuiltInStore(Engine):
         return is_isolated
 
     def can_lower_quorum(self, followers: int, reachable: int) -> bool:
-        return 2 * reachable >= followers
+        return reachable >= majority_quorum(followers)
 
     def check(self, spec: ClusterSpec) -> None:
         super().check(spec)

@@ -203,7 +203,8 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         if not self._is_recovering:
             steps += [partial(self._reconnect, node) for node in self._nodes]
             steps.append(self._follow_leader)
-            steps += [self.remove_place] * bool(self.context.key_tag)
+            if self.context.key_tag:
+                steps.append(self.remove_place)
         steps.append(partial(self.restore, setting))
         return steps + [
             partial(self._restore_delays, *node) for node in _delays_in(setting).items()

@@ -328,7 +328,9 @@ class NodeClient:
         leader = self._call("GET", leader_url, "/health")
         links = self._call("GET", leader_url, "/admin/links")["links"].values()
         durable = {bool(node.get("durable")) for node in (leader, *links)}
-        return "mixed" if len(durable) > 1 else "fsync" if durable == {True} else "memory"
+        if len(durable) > 1:
+            return "mixed"
+        return "fsync" if durable == {True} else "memory"
 
     def metrics(self, url: str) -> str:
         """The node's metrics in the text format of Prometheus."""

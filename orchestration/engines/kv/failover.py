@@ -118,7 +118,12 @@ def _result(answer: Mapping[str, Any]) -> FailoverResult:
 def node_table(view: ClusterView, target: NodeStatus | None) -> NodeTable:
     rows = []
     for url, node in view.nodes.items():
-        role = "leader" if node.is_open else "learner" if not node.base_epoch else node.role
+        if node.is_open:
+            role = "leader"
+        elif not node.base_epoch:
+            role = "learner"
+        else:
+            role = node.role
         numbers = (node.epoch, node.base_epoch, node.contiguous, node.max_seq, node.holes)
         rows.append((node.node_id, url, role, *map(str, numbers)))
     for url in view.silent:
@@ -252,11 +257,13 @@ NODE_LEGEND = (
 
 def _requirements(preview: PromotionPreview) -> list[str]:
     reachable = f"{preview.answering} of {preview.electors}"
+    label = "Reachable nodes"
     # With an even number of nodes, the first leader does not count toward the majority.
-    which = ", not counting the first leader" * (preview.electors == preview.followers)
+    if preview.electors == preview.followers:
+        label += ", not counting the first leader"
     lines = [
         "A safe failover requires a majority of the nodes, and a copy of every acknowledged write.",
-        f"Reachable nodes{which}: {reachable} ({preview.majority} required).",
+        f"{label}: {reachable} ({preview.majority} required).",
     ]
     if preview.is_old_leader_here:
         return [*lines, "The old leader is reachable and has its data."]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from orchestration import shell
+from orchestration.analysis.guarantees import majority_of
 from orchestration.engines.failover_wording import followers_required, risk_of_loss
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record
@@ -102,7 +103,7 @@ def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPr
     floor, wanted = config.floor or 0, config.wanted if quorum is None else quorum
     followers = len(best.members) - 1
     electors = best.members if len(best.members) % 2 else best.members[1:]
-    majority = len(electors) // 2 + 1
+    majority = majority_of(len(electors))
     answering = sum(find(member, voters) is not None for member in electors)
     is_here = any(node.node_id == best.base_leader for node in ahead)
     survivors = sum(node.node_id != best.base_leader for node in voters.values())

@@ -1,5 +1,6 @@
 """The built-in store: ``WRITE_QUORUM``."""
 
+from orchestration.analysis.guarantees import majority_of
 from orchestration.engines.runbook import (
     Policy,
     Runbook,
@@ -35,22 +36,26 @@ def runbook(policy: Policy) -> Runbook:
         "lose all data. With the variable `DATA_DIR`, a node flushes each write to disk before it "
         "acknowledges it."
     )
-    has_majority = 2 * policy.needed_for_failover > policy.followers + 1
-    majority = " A majority of all nodes must also be reachable." * (not has_majority)
-    return Runbook(
-        configuration=(
-            Step("For a new cluster, set this variable on the leader.", variables, "sh"),
-            Step(
-                (
-                    "On an existing cluster, send this request to the leader instead. Replace "
-                    "NODE_URL with the leader's URL."
-                ),
-                "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
-                f"-d '{{\"write_quorum\": {policy.k}}}'",
-                "sh",
-            ),
-            *[disk] * (policy.ack == "fsync"),
+    precondition = reach_followers(policy)
+    if policy.needed_for_failover < majority_of(policy.followers + 1):
+        precondition += " A majority of all nodes must also be reachable."
+    configuration = [
+        Step("For a new cluster, set this variable on the leader.", variables, "sh"),
+        Step(
+            "On an existing cluster, send this request to the leader instead. Replace "
+            "NODE_URL with the leader's URL.",
+            "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
+            f"-d '{{\"write_quorum\": {policy.k}}}'",
+            "sh",
         ),
+    ]
+    conditions = []
+    if policy.ack == "fsync":
+        configuration.append(disk)
+    else:
+        conditions.append(memory)
+    return Runbook(
+        configuration=tuple(configuration),
         verification=(
             Step(
                 f"Query the leader. In the response, `write_quorum` must be {policy.k}.",
@@ -58,7 +63,7 @@ def runbook(policy: Policy) -> Runbook:
                 "sh",
             ),
         ),
-        conditions=(memory,) * (policy.ack != "fsync"),
+        conditions=tuple(conditions),
         too_few=f"{if_too_few(policy)}, the leader rejects writes.",
         after_failover=_TOO_FEW_LEFT if policy.k == policy.followers else "",
         downtime_notes=(
@@ -68,7 +73,7 @@ def runbook(policy: Policy) -> Runbook:
             Step(_STOP_LEADER) if policy.k else fence_old_leader(policy),
             Step(
                 (
-                    f"{reach_followers(policy)}{majority} Run this command with the URL of any "
+                    f"{precondition} Run this command with the URL of any "
                     "reachable node. It chooses the new leader, and refuses to promote one if too "
                     "few nodes are reachable."
                 ),

@@ -86,7 +86,8 @@ class ConnectionString(NamedTuple):
             if name.lower() not in explicit and (value := resolved.get(name.lower()))
         ]
         query = urlencode(options, safe="/,:$", quote_via=quote)
-        return f"mongodb://{self.login}{hosts}/{self.database}{query and f'?{query}'}"
+        url = f"mongodb://{self.login}{hosts}/{self.database}"
+        return f"{url}?{query}" if query else url
 
 
 def w_of(k: int, ack: str) -> str:

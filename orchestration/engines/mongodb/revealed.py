@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+from orchestration.analysis.guarantees import majority_of
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.revealed import Revealed
 from orchestration.errors import ClusterError
@@ -66,7 +67,7 @@ def _quorum(w: str, votes: Mapping[str, int]) -> int | None:
     if w.isdecimal():
         return max(int(w) - 1, 0)
     if w == "majority" and votes:
-        return min(votes[VOTERS] // 2 + 1, votes[DATA_VOTERS]) - 1
+        return min(majority_of(votes[VOTERS]), votes[DATA_VOTERS]) - 1
     return None
 
 

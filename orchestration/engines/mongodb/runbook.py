@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlencode
 
+from orchestration.analysis.guarantees import majority_of
 from orchestration.engines.mongodb.address import ConnectionString, w_of
 from orchestration.engines.mongodb.revealed import DATA_VOTERS, OPTIONS, VOTERS, W
 from orchestration.engines.runbook import Policy, Runbook, Step, if_too_few, left_out_clause
@@ -124,7 +125,7 @@ def _after_failover(policy: Policy, setting: str) -> str:
     if votes:
         voters, data_voters = int(votes[-1][VOTERS]), int(votes[-1][DATA_VOTERS])
         voting_survivors, arbiters = min(survivors, data_voters - 1), voters - data_voters
-        if voting_survivors + arbiters <= voters // 2:
+        if voting_survivors + arbiters < majority_of(voters):
             return (
                 "The other members are too few to elect a primary, so writes with any `w` fail "
                 "until the failed member returns. Accept that, or add a secondary."

@@ -12,6 +12,7 @@ from base64 import b64decode, urlsafe_b64decode
 from typing import TYPE_CHECKING, Any, BinaryIO
 from urllib.parse import urlsplit
 
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
@@ -93,7 +94,7 @@ class NatsCluster(ElectingCluster):
 
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""
-        return Quorum(self.spec.followers // 2, self.spec.followers)
+        return Quorum(majority_quorum(self.spec.followers), self.spec.followers)
 
     def positions(self) -> Positions:
         """Sequence numbers in the stream; the leader reports by how much each replica lags.

@@ -281,19 +281,21 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def replication(self) -> State:
         """The settings of this user's sessions, and who receives the WAL."""
         ((names, level),) = self._ask(self.leader_url, SETTINGS)
-        receivers: dict[bool, list[StandbyState]] = {True: [], False: []}
+        standbys, other_receivers = [], []
         for receiver in self.receivers():
             delay_s = float(receiver.unapplied_s or 0) if receiver.is_delayed else None
-            receivers[receiver.is_standby].append(
-                StandbyState(
-                    name=receiver.name, sync_state=receiver.sync_state, apply_delay_s=delay_s
-                )
+            state = StandbyState(
+                name=receiver.name, sync_state=receiver.sync_state, apply_delay_s=delay_s
             )
+            if receiver.is_standby:
+                standbys.append(state)
+            else:
+                other_receivers.append(state)
         return State(
             synchronous_standby_names=names,
             synchronous_commit=level,
-            standbys=receivers[True],
-            other_receivers=receivers[False],
+            standbys=standbys,
+            other_receivers=other_receivers,
         )
 
     def revealed(self) -> Revealed:

@@ -79,10 +79,7 @@ class WatchedPostgres(AttachedPostgres):
         overrides = [row for row in rows if row[0] != state.synchronous_commit]
         return replace(
             state,
-            overrides=[
-                value + f" for role {role}" * bool(role) + f" in database {name}" * bool(name)
-                for value, role, name in overrides
-            ],
+            overrides=[_describe_override(*row) for row in overrides],
             override_levels=[value for value, _, _ in overrides],
             blocked_commits=self._blocked_commits(),
             revealed=self.revealed(),
@@ -147,6 +144,15 @@ class WatchedPostgres(AttachedPostgres):
             yield from self._connections[self.leader_url].cursor().stream(query)
         except psycopg.Error as problem:
             raise error_of(self.leader_url, problem) from problem
+
+
+def _describe_override(level: str, role: str | None, database: str | None) -> str:
+    text = level
+    if role:
+        text += f" for role {role}"
+    if database:
+        text += f" in database {database}"
+    return text
 
 
 def create_observer(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Observer:

@@ -288,7 +288,9 @@ class PostgresProbe(Probe):
             raise ProbeError(Symptom.ERROR, error, is_definite=True) from error
         is_list = len(self._servers) > 1 or len(attempts) > 1
         # Logins overlap, so with one host a longer timeout would only let more of them pile up.
-        timeout = {"connect_timeout": (is_list and self.host_timeout_s) or CONNECT_TIMEOUT_S}
+        timeout = {"connect_timeout": CONNECT_TIMEOUT_S}
+        if is_list and self.host_timeout_s:
+            timeout = {"connect_timeout": self.host_timeout_s}
         accepts_read_only = not for_writes or (
             is_measured and not (is_list or self.skips_read_only)
         )

@@ -196,6 +196,7 @@ def _survival(state: State) -> Iterator[str]:
     if not all(state.levels_wait):
         yield "Commits with synchronous_commit off or local wait for no standby, and can be lost."
     if spare := guaranteed.failures_without_blocking:
-        yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
+        verb = "fails" if spare == 1 else "fail"
+        yield f"Commits continue if {spare} of the synchronous standbys {verb}."
     else:
         yield f"If one more synchronous standby fails, {POSTGRES.manual.too_few}."

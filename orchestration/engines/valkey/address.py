@@ -93,8 +93,12 @@ class SentinelAddress(NamedTuple):
             [pair for pair in parameters_of(self.query).items() if pair[0] != SENTINEL_USER],
             safe="/",
         )
-        path = self.database and f"/{self.database}"
-        return f"{self.scheme}://{self.login}{join_host(host, port)}{path}{query and f'?{query}'}"
+        url = f"{self.scheme}://{self.login}{join_host(host, port)}"
+        if self.database:
+            url += f"/{self.database}"
+        if query:
+            url += f"?{query}"
+        return url
 
 
 class Address(NamedTuple):

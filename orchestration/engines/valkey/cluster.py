@@ -280,12 +280,15 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         values = {"-h": host, "-p": str(port), "-n": database, "--user": user} | {
             flag: parameters.get(name, "") for name, flag in CLIENT_FLAGS.items()
         }
-        client = shell.join(
-            [f"{self.engine.name}-cli"]
-            + [word for pair in values.items() if pair[1] for word in pair]
-            + ["--tls"] * is_tls_address(self.leader_url)
-            + ["--insecure"] * (parameters.get("ssl_cert_reqs", "").lower() == "none")
-        )
+        command = [f"{self.engine.name}-cli"]
+        for flag, value in values.items():
+            if value:
+                command += [flag, value]
+        if is_tls_address(self.leader_url):
+            command.append("--tls")
+        if parameters.get("ssl_cert_reqs", "").lower() == "none":
+            command.append("--insecure")
+        client = shell.join(command)
         return f"{client} --scan --pattern '{PREFIX}*' | xargs {client} DEL"
 
     def quorum(self) -> Quorum:

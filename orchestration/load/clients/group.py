@@ -141,7 +141,9 @@ class Group:
 
     def _schedule_next(self, name: str, start_ns: int, outcome: Any) -> None:
         """Schedules a client's next operation, after a pause if the last one has failed."""
-        free_ns = now_ns() + PAUSE_NS * isinstance(outcome, Exception)
+        free_ns = now_ns()
+        if isinstance(outcome, Exception):
+            free_ns += PAUSE_NS
         next_ns = max(free_ns, start_ns + self._interval_ns)
         self._schedule(next_ns, partial(self._send_next, name))
 

@@ -102,7 +102,7 @@ class MongoDriver(Driver):
             match operation:
                 case Read():
                     document = self._keys.find_one({"_id": operation.key})
-                    return document and document["value"]
+                    return None if document is None else document["value"]
                 case Write():
                     update = {"$set": {"value": operation.value}}
                     self._keys.update_one({"_id": operation.key}, update, upsert=True)
