@@ -34,8 +34,8 @@ def test_journey(deployment, tmp_path):
     first = user.advise()
     check_statements(first.lines, deployment.before)
     check_loss(first.lines["Benefit"], unprotected)
-    assert "no writes" not in first.lines["Benefit"]
-    check_downtime(first.lines["Downtime"], unprotected)
+    assert "lost no" not in first.lines["Benefit"]
+    check_downtime(first.lines["Downtime"], unprotected, k=0)
 
     verification = first.memo.pastes("Verify")
     assert not deployment.verify(verification)
@@ -52,8 +52,8 @@ def test_journey(deployment, tmp_path):
     check_statements(second.lines, deployment.after)
     check_cost(second.lines["Cost"], added_ms)
     check_loss(second.lines["Benefit"], unprotected)
-    assert re.search("no writes in 2 failovers", second.lines["Benefit"])
-    check_downtime(second.lines["Downtime"], protected)
+    assert "At k=1, 2 failovers lost no test writes." in second.lines["Benefit"]
+    check_downtime(second.lines["Downtime"], protected, k=1)
     verification = second.memo.pastes("Verify")
     wait_for(lambda: deployment.verify(verification), "Verify to pass after the failovers")
 
@@ -83,12 +83,14 @@ def check_cost(line, added_ms):
 def check_loss(line, witnessed):
     """The drill and the application write at different rates, but lose the same span of time."""
     assert witnessed.lost_time_s > 0
-    (lost,) = figures(r"lost ([\d,]+) (?:acknowledged )?writes", line)
-    assert lost / DRILL_RATE == pytest.approx(witnessed.lost_time_s, rel=0.2, abs=0.6)
+    pattern = r"At k=0, 1 of 1 failover lost data: ([\d,]+) test writes, spanning ([\d.]+) s"
+    lost, span_s = figures(pattern, line)
+    for time_s in (lost / DRILL_RATE, span_s):
+        assert time_s == pytest.approx(witnessed.lost_time_s, rel=0.2, abs=0.6), line
 
 
-def check_downtime(line, witnessed):
-    """The line's first figure or range is that of the newest drill."""
-    span_s = figures(r"(?:([\d.]+) to )?([\d.]+) s\b", line)
+def check_downtime(line, witnessed, k):
+    pattern = rf"At k={k} with `{TRIGGER}`, the database was down for (?:([\d.]+) to )?([\d.]+) s"
+    span_s = figures(pattern, line)
     for end in (min, max):
         assert end(span_s) == pytest.approx(end(witnessed.downtimes_s), rel=0.1, abs=1.0), line
