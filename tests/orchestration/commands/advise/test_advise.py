@@ -515,7 +515,7 @@ def test_a_violation_of_k_0_alone_is_no_bad_news():
 
 def test_each_server_waits_for_the_standbys_outside_its_own_zone():
     memo = memo_for("postgres", followers=3, zones="abc")
-    _, *_save, *pastes = memo.pastes("Change")
+    _, *pastes = memo.pastes("Change")
     assert [(text, code.splitlines()[0].partition(" = ")[2]) for text, code in pastes] == [
         ("Run this on `primary` and `standby1`.", """'ANY 1 ("standby2", "standby3")';"""),
         (
