@@ -2,15 +2,18 @@
 
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
 from tests.cluster.test_kept_cluster import served
 from tests.cluster.test_web import Web
 from tests.cluster.tool import ROOT
+from tests.docs.pages import code_after, links_of
 from tests.packaging.failover import mariadb_to_drill
 from tests.packaging.user import User, build_distributions
 
+INSTALLATION_PAGE = ROOT / "docs/guides/installation.md"
 LOCUSTFILE = """
 import sortedcontainers
 from orchestration.load.user import KvUser
@@ -74,3 +77,29 @@ def test_engine_of_another_package_can_be_injected(user):
     shutil.copytree(ROOT / "tests/plugin", user.folder / "tests/plugin")
     user.run("pipx inject quorumeter ./tests/plugin")
     assert "minidb-server" in user.run("quorumeter engines --json")
+
+
+def test_links_of_the_manual_lead_to_installed_files(user):
+    manual = Path(user.run("quorumeter").rpartition("The manual is in ")[2].strip())
+    assert manual.is_relative_to(user.folder.parent)
+    targets = {
+        page.parent / link.partition("#")[0]
+        for page in manual.rglob("*.md")
+        for link in links_of(page)
+    }
+    assert targets
+    assert not [target for target in targets if not target.exists()]
+
+
+def test_example_files_are_copied_as_the_manual_says(user):
+    user.run(code_after(INSTALLATION_PAGE, "Example files").replace("$ ", ""))
+    user.run("test -x examples/crash.sh; test -x examples/patroni-set-quorum.sh")
+    user.run("test -f locustfiles/checkout.py; test -f locustfiles/checkout.sql")
+
+
+def test_bash_completes_an_option_as_the_manual_says(user):
+    setup = code_after(INSTALLATION_PAGE, "Shell completion", "sh")
+    press_tab = (
+        "COMP_WORDS=(quorumeter sweep --qui); COMP_CWORD=2; _quorumeter_completion quorumeter"
+    )
+    assert "--quick" in user.run(f'{setup}{press_tab}; echo "${{COMPREPLY[@]}}"').split()
