@@ -126,7 +126,7 @@ def _after_failover(change: Change) -> str:
         if policy.k < policy.followers:
             return ""
         return f"Patroni lowers k to {policy.followers - 1} until the old primary rejoins."
-    shortage = "No synchronous standby may be left until the old primary rejoins."
+    shortage = "The new primary may have no synchronous standby until the old one rejoins."
     if change.is_in_force:
         choice = (
             "Commits then block with `synchronous_mode_strict`, and are unprotected without it."

@@ -139,7 +139,9 @@ def _names(change: Change) -> tuple[str, ...]:
     seen = [name for reading in change.readings for name in reading.standbys]
     if not seen or policy.zones:
         return policy.names
-    if not policy.left_out and not any(reading.other_receivers for reading in change.readings):
+    has_others = policy.left_out or any(reading.other_receivers for reading in change.readings)
+    # With FIRST, the order of the names matters.
+    if not has_others and policy.setting("synchronous_standbys") == "ANY":
         return _EVERY_RECEIVER
     return tuple(name for name in dict.fromkeys(seen) if name not in policy.left_out)
 
@@ -147,7 +149,8 @@ def _names(change: Change) -> tuple[str, ...]:
 def _configuration(change: Change) -> Iterator[Step]:
     policy, names = change.policy, _names(change)
     yield Step(
-        "As a superuser, run this on every server, and save the statements that it prints.",
+        "As a superuser, run this on every server, and save the statements that it prints. If you "
+        "are repeating the change, keep the earlier ones.",
         _PRINT_UNDO,
         "sql",
     )
