@@ -12,7 +12,7 @@ from tests.orchestration.engines.owners import RIGHTS
 
 PAGE, CLUSTERS, EXISTING = (
     (ROOT / "docs" / f"{name}.md").read_text(encoding="utf-8")
-    for name in ("reference/engines", "guides/clusters", "reference/existing-clusters")
+    for name in ("reference/engines", "guides/clusters", "reference/attach")
 )
 
 COMPOSE_FILE = ROOT / "docker-compose.engines.yml"
