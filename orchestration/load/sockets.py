@@ -194,7 +194,7 @@ class SocketClient(Client):
         return node
 
     def _connect(self, node: Node, addresses: Sequence[tuple[int, Any]]) -> OpenConnection:
-        """Begins to connect to the first of these addresses."""
+        """Begins to connect to the first of these addresses for which a socket can be opened."""
         try:
             if not addresses:
                 resolved = _find_addresses(*node.protocol.address, type=socket.SOCK_STREAM)
@@ -204,6 +204,8 @@ class SocketClient(Client):
             (family, address), *others = addresses
             opened = _Socket(family, socket.SOCK_STREAM)
         except OSError as error:
+            if len(addresses) > 1:  # a kernel may lack IPv6, for example
+                return self._connect(node, addresses[1:])
             raise DriverError(_failure_code(error), definite=True) from error
         opened.setblocking(False)  # noqa: FBT003 - Python's function
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -331,12 +333,16 @@ class SocketClient(Client):
             return
         error = DriverError(code, definite=False)
         if not connection.has_connected:
-            if others and code != "timeout":
-                self._try_next(connection, others)
-                return
             # The operation was not sent, so it had no effect.
             code = "connect_timeout" if code == "timeout" else code
             error = DriverError(code, definite=True)
+            if others and code != "connect_timeout":
+                try:
+                    self._try_next(connection, others)
+                except DriverError as next_error:
+                    error = next_error
+                else:
+                    return
         self._continue(exchange, exchange.advance(error), now_ns())
 
     def _try_next(self, refused: OpenConnection, others: Sequence[tuple[int, Any]]) -> None:

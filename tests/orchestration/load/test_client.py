@@ -122,3 +122,13 @@ def test_a_request_that_got_no_connection_in_time_did_not_happen(cases):
 def test_requests_leave_on_time(cases):
     """Windows ends waits every 15.6 ms unless a process asks for more: late by 8 ms on average."""
     assert cases["schedule"]["median_lateness_ms"] < 2
+
+
+def test_request_ends_if_no_socket_can_be_opened_for_the_next_address(cases):
+    case = cases["unusable_last_address"]
+    assert (case["outcome"]["code"], case["outcome"]["definite"]) == ("network_error", True)
+    assert case["in_flight"] == 0
+
+
+def test_address_without_a_socket_is_skipped(cases):
+    assert cases["unusable_middle_address"] == {"outcome": [3, [2, 7]], "in_flight": 0}

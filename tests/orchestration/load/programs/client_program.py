@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import errno
 import json
+import socket
 import statistics
 import sys
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
+from urllib.parse import urlsplit
 
 import gevent
 from gevent.server import StreamServer
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from orchestration.load.client import Client
 
 TIMEOUT_S = 0.3
+UNKNOWN_FAMILY = 255
 
 
 def http(status: str, body: str, extra: str = "") -> bytes:
@@ -149,6 +152,20 @@ def ask_at_once(reply: bytes, limit: str = "MAX_NEW_CONNECTIONS") -> dict[str, A
     }
 
 
+def ask_with_unusable_address(refusing: FakeStore, *later: FakeStore) -> Any:
+    """The host's first address refuses, and this system cannot open a socket for its second."""
+    first, *others = [
+        (socket.AF_INET, 0, 0, "", ("127.0.0.1", urlsplit(store.url).port))
+        for store in (refusing, *later)
+    ]
+    unusable = (UNKNOWN_FAMILY, *first[1:])
+    client = SocketClient(KvProtocol, refusing.url)
+    with patch.object(sockets, "_find_addresses", return_value=[first, unusable, *others]):
+        outcome = tell(client, WRITE)
+    client.close()
+    return {"outcome": outcome, "in_flight": client.in_flight}
+
+
 def median_lateness_ms() -> float:
     """By how much half of the requests of a schedule of 260/s are late."""
     reduce_wakeup_latency()
@@ -198,6 +215,8 @@ def main() -> None:
         "at_once_on_two_connections": ask_at_once(WRITTEN, "MAX_CONNECTIONS"),
         "at_once_without_answers": ask_at_once(b""),
         "schedule": {"median_lateness_ms": median_lateness_ms()},
+        "unusable_last_address": ask_with_unusable_address(closed),
+        "unusable_middle_address": ask_with_unusable_address(closed, local),
         "refused": {"outcome": tell(open_client("kv", closed.url), WRITE)},
     }
     with patch.object(sockets._Socket, "getpeername", side_effect=OSError(errno.ENOTCONN, "")):
