@@ -34,6 +34,8 @@ def create_client(
     """Return a client that connects in the background; call this within `translated_errors`."""
     import pymongo  # noqa: PLC0415 - slow to import
 
+    from orchestration.load.contract.mongodb_tls import tls_listeners  # noqa: PLC0415 - as above
+
     parts = ConnectionString.split(url)
     needs_password = parts.options.get("authmechanism", "SCRAM").startswith("SCRAM")
     if parts.login and needs_password and not secret:
@@ -47,6 +49,7 @@ def create_client(
         "socketTimeoutMS": ANSWER_TIMEOUT_MS,
         "timeoutMS": None,
         "minPoolSize": 0,
+        "event_listeners": tls_listeners(url),
     }
     return pymongo.MongoClient(url, **options | overrides)
 

@@ -25,6 +25,7 @@ from orchestration.load.contract.mongodb import (
     had_no_effect,
     options_of,
 )
+from orchestration.load.contract.mongodb_tls import tls_listeners
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import (
@@ -76,6 +77,7 @@ class MongoDriver(Driver):
             self._target,
             password=self._password,
             directConnection=True,
+            event_listeners=tls_listeners(self._target),
             **NO_RETRIES,
             **{name: value for name, value in defaults.items() if name.lower() not in url_options},
         )
