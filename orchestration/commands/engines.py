@@ -466,7 +466,7 @@ def _columns(comparison: EngineComparison) -> list[Column]:
         ),
         Column("client CPU", [fixed(result.client_ms, 2) for result in measured], rank=1),
     ]
-    statuses = [configuration.status for configuration in configurations]
+    statuses: list[str] = [configuration.status for configuration in configurations]
     if any(status != "ok" for status in statuses):
         columns.append(words("status", statuses, rank=2))
     return columns

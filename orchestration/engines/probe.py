@@ -7,6 +7,7 @@ server that a pooler could lose, and needs no privilege except on its own table.
 
 import errno
 import os
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable
 from enum import StrEnum
@@ -76,6 +77,15 @@ class ServerInfo(NamedTuple):
     replication: Replication | None = None
     revealed: Revealed = Revealed()
     client_setting: str = ""
+
+
+def address_of_server(server: str) -> str:
+    """Return `Session.server` without what tells apart the servers at one address.
+
+    Histories store only the whole name, so its format is fixed: "ADDRESS", "ADDRESS started TIME"
+    or "ADDRESS, server_id ID".
+    """
+    return re.split(r" started |, server_id ", server)[0]
 
 
 class Session(Protocol):

@@ -13,7 +13,7 @@ import pytest
 from rich.filesize import decimal
 
 from orchestration.cli.main import cli
-from orchestration.commands.drill import monitor, reader, records, trigger, writers
+from orchestration.commands.drill import monitor, pool, reader, records, trigger, writers
 from orchestration.commands.drill.records import NS_PER_S
 from orchestration.commands.drill.sentences import SYMPTOMS
 from orchestration.engines import probe
@@ -80,11 +80,11 @@ def test_each_symptom_is_explained():
 @pytest.mark.parametrize(
     ("resource", "limits"),
     [
-        ("Rate", [1, 500, writers.MAX_POOL]),
+        ("Rate", [1, 500, pool.MAX_POOL]),
         ("Outages", [monitor.MAX_OUTAGES]),
         ("Connections", [writers.MAX_LOGINS, writers.MAX_OPEN]),
         ("Timeouts", [probe.CONNECT_TIMEOUT_S, probe.RESPONSE_TIMEOUT_S]),
-        ("Blocked commits", [writers.MAX_UNANSWERED, writers.MAX_TRIALS]),
+        ("Blocked commits", [pool.MAX_UNANSWERED, pool.MAX_TRIALS]),
         ("Split brain", [writers.MAX_SPLIT_BRAIN_NS / NS_PER_S]),
         ("Stale reads", [reader.MAX_WAIT_NS / NS_PER_S, reader.DRAIN_NS / NS_PER_S]),
         ("The trigger's output", [user_command.KEPT_BYTES / 1e6, trigger.MAX_OUTPUT_BYTES / 1e6]),

@@ -11,8 +11,9 @@ from orchestration.commands.chaos.results import ChaosSummary
 from orchestration.commands.drill import protection
 from orchestration.commands.drill import records as drill_records
 from orchestration.commands.drill import results as drill_results
+from orchestration.commands.drill.doubts import APPLICATION_DOUBTS, describe_doubt, find_doubts
 from orchestration.commands.drill.records import DrillManifest, Setting
-from orchestration.commands.drill.summary import APPLICATION_DOUBTS, DrillSummary
+from orchestration.commands.drill.summary import DrillSummary
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.estimate.report import read as read_estimate
 from orchestration.commands.rehearsal.results import read as read_rehearsal
@@ -37,7 +38,11 @@ class Drill(NamedTuple):
     @property
     def doubts(self) -> list[str]:
         """Why its results on the database are incomplete."""
-        return [doubt for doubt in self.summary.doubts if doubt not in APPLICATION_DOUBTS]
+        return [
+            describe_doubt(doubt, self.summary)
+            for doubt in find_doubts(self.summary, self.manifest.plan)
+            if doubt not in APPLICATION_DOUBTS
+        ]
 
 
 CostRun = Run | EstimateRun

@@ -1,4 +1,8 @@
-"""Attributes lost and unknown writes to outages, and downtime to symptoms; pure."""
+"""Attributes lost and unknown writes to outages, and downtime to symptoms; pure.
+
+Invariant: a write belongs to at most one outage, and the symptoms of an outage add up to its
+downtime. Time that no attempt explains is reported as unobserved.
+"""
 
 import re
 from bisect import bisect_left, bisect_right
@@ -9,7 +13,7 @@ from typing import Final, NamedTuple
 from orchestration.commands.drill.outages import MERGE_NS, Outage, OutageTracker
 from orchestration.commands.drill.records import Attempt, Check, difference
 from orchestration.commands.drill.summary import UNOBSERVED
-from orchestration.commands.drill.writers import PAUSE_NS, PROBE_NS
+from orchestration.commands.drill.timing import PAUSE_NS, PROBE_NS
 from orchestration.engines.probe import Symptom
 
 _NAMES: Final = (UNOBSERVED, *(symptom.value for symptom in Symptom))
@@ -68,7 +72,7 @@ class Causes:
             self._by_old_server[outages[index].old_server].append(index)
 
     def of_loss(self, write: Attempt, gone: Disappearance) -> int | None:
-        """If no check separates two failovers, a loss is attributed to the first."""
+        """Return the outage that lost a write: the first, if no check separates two failovers."""
         replacement = self._replacement(write.node, write.end_ns)
         if replacement is not None and gone.after_ns < write.end_ns:
             return replacement
@@ -141,13 +145,18 @@ class Symptoms:
             total_ns[_NAMES[slots[-1]]] -= len(slots) * PROBE_NS - (end_ns - start_ns)
         return +total_ns
 
-    def _filled(self, slots: bytearray) -> bytes:
-        """Give a slot without an attempt the symptom before it, or else the one after it."""
+    def _filled(self, slots: bytearray) -> bytearray:
+        """Give a slot without an attempt the symptom before it, or else the one after it.
 
-        def fill(empty: re.Match[bytes]) -> bytes:
+        With a reach of 2 slots, ``A.....B`` becomes ``AAA.BBB``, and ``A...B`` becomes ``AAABB``.
+        """
+        filled = slots.copy()
+        for empty in re.finditer(b"\0+", slots):
             first, end = empty.span()
-            before = (slots[max(first - 1, 0) : first] * self._reach)[: end - first]
-            after = (slots[end : end + 1] * self._reach)[: end - first - len(before)]
-            return bytes(before + bytes(end - first - len(before) - len(after)) + after)
-
-        return re.sub(b"\0+", fill, bytes(slots))
+            if end < len(slots):
+                for slot in range(max(first, end - self._reach), end):
+                    filled[slot] = slots[end]
+            if first > 0:
+                for slot in range(first, min(first + self._reach, end)):
+                    filled[slot] = slots[first - 1]
+        return filled

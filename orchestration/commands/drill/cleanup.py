@@ -1,5 +1,8 @@
 """Ends a drill: checks the table a last time and removes it, now or in a later command.
 
+Invariant: the table is in the journal from before it is created until it has been removed, and a
+final check is saved before the removal. So a later command can finish a drill that was killed.
+
 Callers hold the table's lock in the journal.
 """
 
@@ -96,7 +99,7 @@ def is_checked(run: DrillRun) -> bool:
 
 def remove(probe: Probe, limit_s: float = OPEN_LIMIT_S) -> None:
     """Remove a table without a check. The limit is short, because commits may be blocked."""
-    table.within(max(limit_s, open_limit_s(probe)), lambda: table.drop(probe))
+    table.call_with_timeout(max(limit_s, open_limit_s(probe)), lambda: table.drop(probe))
     journal.forget_table(probe.table)
 
 
@@ -117,11 +120,13 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
             raise ProbeError(Symptom.ERROR, detail, is_definite=True)
         check = _settled_check(outcomes, session)
         run.add(msgspec.structs.replace(check, is_deferred=is_deferred))
-        table.within(RESPONSE_TIMEOUT_S, session.drop)
+        table.call_with_timeout(RESPONSE_TIMEOUT_S, session.drop)
         if tracker.outages and not is_deferred:
             with suppress(ProbeError):  # the setting then remains unknown
                 run.add(
-                    table.within(OPEN_LIMIT_S, lambda: table.read_setting(session, check.at_ns))
+                    table.call_with_timeout(
+                        OPEN_LIMIT_S, lambda: table.read_setting(session, check.at_ns)
+                    )
                 )
     journal.forget_table(probe.table)
     if leader and check.server != leader:
@@ -161,7 +166,7 @@ def _open_leader(probe: Probe, expected: str) -> Session:
     """Prefer the expected server, because in a split brain the address may lead to either."""
     deadline_s = time.monotonic() + SEARCH_LIMIT_S
     while True:
-        session = table.within(open_limit_s(probe), lambda: table.open_leader(probe))
+        session = table.call_with_timeout(open_limit_s(probe), lambda: table.open_leader(probe))
         if expected in {"", session.server} or time.monotonic() > deadline_s:
             return session
         session.close()
@@ -169,10 +174,12 @@ def _open_leader(probe: Probe, expected: str) -> Session:
 
 
 def _settled_check(outcomes: table.Outcomes, session: Session) -> Check:
-    """A loss has to be found twice, because a new leader may still be applying its log."""
+    """Check until a loss is found twice, because a new leader may still be applying its log."""
     lost: records.Ranges = []
     for _ in range(MAX_CHECKS):
-        check = table.within(CHECK_LIMIT_S, lambda: outcomes.check(session, is_final=True))
+        check = table.call_with_timeout(
+            CHECK_LIMIT_S, lambda: outcomes.check(session, is_final=True)
+        )
         if check.lost in ([], lost):
             return check
         lost = check.lost
@@ -191,7 +198,7 @@ def finish_later(probe: Probe, run: DrillRun | None, drop_limit_s: float = OPEN_
         remove(probe, drop_limit_s)
         why = "" if run else " Its run folder was not found, so nothing was checked."
         print_problem(f"Removed {where}, which an earlier drill had left.{why}")
-    elif table.within(open_limit_s(probe), lambda: table.exists(probe)):
+    elif table.call_with_timeout(open_limit_s(probe), lambda: table.exists(probe)):
         finish(probe, run, is_deferred=True)
         print_problem(f"Made the final check of the drill in {run.folder}, and removed {where}.")
     else:

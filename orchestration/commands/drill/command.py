@@ -15,8 +15,8 @@ from rich.filesize import decimal
 
 from orchestration.commands.drill import cleanup, records, table
 from orchestration.commands.drill.monitor import Monitor
+from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.records import HISTORY_BYTES_PER_WRITE, DrillPlan, DrillRun
-from orchestration.commands.drill.writers import MAX_POOL
 from orchestration.config.target import engine_at, mask_passwords
 from orchestration.engines import journal
 from orchestration.engines.probe import (
@@ -106,7 +106,9 @@ def drill(
                 f"{outcome.message} The report cannot be written: {problem.strerror}. To try "
                 f"again, run `quorumeter drill --resume {quote(str(run.folder.path))}`.".lstrip()
             ) from problem
-        return exit_code or (ExitCode.UNKNOWN if journal.recorded_table(plan.table) else 0)
+        if not exit_code and journal.recorded_table(plan.table):
+            return ExitCode.UNKNOWN
+        return exit_code
 
 
 def resume(
@@ -130,7 +132,7 @@ def resume(
 
 
 def _read_original(folder: Path) -> DrillRun:
-    """Where links are not allowed, ``latest`` is a copy of a run."""
+    """Read a run, or its original if it is the copy that stands in for the link ``latest``."""
     run = records.read(folder)
     if folder.name == LATEST_NAME and (folder / COPY_MARK).is_file():
         return cleanup.run_in(folder.parent / run.manifest.run, run.manifest.plan.table) or run
@@ -138,10 +140,8 @@ def _read_original(folder: Path) -> DrillRun:
 
 
 def _finish_again(run: DrillRun, password_file: Path | None, url: str) -> None:
-    plan, is_moved = (
-        msgspec.structs.replace(run.manifest.plan, url=url),
-        url != run.manifest.plan.url,
-    )
+    plan = msgspec.structs.replace(run.manifest.plan, url=url)
+    is_moved = url != run.manifest.plan.url
     if is_moved and engine_at(url).probe != find(plan.engine).probe:
         raise UsageError(f"This drill ran on {plan.engine}. Pass a URL of the same database.")
     with _owning_table(plan):
@@ -149,7 +149,7 @@ def _finish_again(run: DrillRun, password_file: Path | None, url: str) -> None:
             probe = cleanup.open_probe(plan, password_file)
             try:
                 # The table's name is random, so only this database and its copies have it.
-                if is_moved and not table.within(
+                if is_moved and not table.call_with_timeout(
                     cleanup.open_limit_s(probe), lambda: table.exists(probe)
                 ):
                     raise UsageError(
@@ -195,7 +195,7 @@ def _describe(plan: DrillPlan, probe: Probe, *, for_writes: bool) -> ServerInfo:
             return session.describe()
 
     try:
-        return table.within(cleanup.open_limit_s(probe), describe)
+        return table.call_with_timeout(cleanup.open_limit_s(probe), describe)
     except ProbeError as problem:
         raise _unusable(plan, probe, problem) from problem
 
@@ -221,21 +221,17 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     limit = f"{exact(plan.duration_s / units[unit])} {unit}"
     end = "when writes have recovered" if plan.trigger else "when you press Ctrl-C"
     times = f"{plan.times} times" if plan.times > 1 else "once"
-    load = (
-        f"It also runs {count(plan.users, 'user')} of {plan.workload.name}. "
-        if plan.workload
-        else ""
-    )
-    return (
+    text = (
         f"This drill creates {probe.place} at {probe.url}, and removes it afterward. It sends "
         f"{exact(plan.rate_per_s)} writes/s on up to {MAX_POOL} connections, and keeps opening "
         f"new ones. It ends {end}, or at the latest after {limit}. Each hour adds about "
-        f"{growth} to the database, and {history} to the local history. {load}"
-    ) + (
-        f"It runs this command {times}: {plan.trigger}"
-        if plan.trigger
-        else "It changes no setting and causes no failover."
+        f"{growth} to the database, and {history} to the local history. "
     )
+    if plan.workload:
+        text += f"It also runs {count(plan.users, 'user')} of {plan.workload.name}. "
+    if plan.trigger:
+        return f"{text}It runs this command {times}: {plan.trigger}"
+    return f"{text}It changes no setting and causes no failover."
 
 
 def _on_leader(probe: Probe, work: Callable[[Session], T]) -> T:
@@ -244,13 +240,13 @@ def _on_leader(probe: Probe, work: Callable[[Session], T]) -> T:
             return work(session)
 
     try:
-        return table.within(cleanup.open_limit_s(probe), connect_and_work)
+        return table.call_with_timeout(cleanup.open_limit_s(probe), connect_and_work)
     except ProbeError as problem:
         raise _unwritable(probe, problem) from problem
 
 
 def _create_table(probe: Probe) -> None:
-    """Also write and read, so that a missing privilege is found before the failover."""
+    """Create, write and read the table, to find a missing privilege before the failover."""
 
     def create() -> None:
         with closing(probe.connect(for_writes=True)) as session:
@@ -259,7 +255,7 @@ def _create_table(probe: Probe) -> None:
             session.read(table.MARKER, table.MARKER + 1)
 
     try:
-        table.within(cleanup.open_limit_s(probe), create)
+        table.call_with_timeout(cleanup.open_limit_s(probe), create)
     except ProbeError as problem:
         if problem.is_definite:  # otherwise the table may yet appear, and a later command finds it
             with suppress(ProbeError):
@@ -328,15 +324,19 @@ def _execute(
 
 
 def _write_until_done(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None:
-    """Without a trigger, a stop signal is the normal way to finish."""
-    with suppress(*() if plan.trigger else (Interrupted,)), ExitStack() as stack:
-        with guard.held():
-            stack.enter_context(monitor)
-        try:
-            _wait_for_end(monitor, plan, guard)
-        finally:
-            with guard.held():  # no writer may outlive the table
-                stack.close()
+    try:
+        with ExitStack() as stack:
+            with guard.held():
+                stack.enter_context(monitor)
+            try:
+                _wait_for_end(monitor, plan, guard)
+            finally:
+                with guard.held():  # no writer may outlive the table
+                    stack.close()
+    except Interrupted:
+        # Without a trigger, a stop signal is the normal way to finish.
+        if plan.trigger:
+            raise
 
 
 def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None:
@@ -359,7 +359,7 @@ def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None
 
 
 def _finish(probe: Probe, run: DrillRun | None, guard: SignalGuard) -> None:
-    """A first stop signal has no effect here, since the drill is ending anyway."""
+    """Check and remove the table. A first stop signal is ignored, since the drill is ending."""
     with suppress(Interrupted), guard.held_once():
         try:
             if run is None:

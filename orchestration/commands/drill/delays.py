@@ -10,8 +10,8 @@ from typing import Final
 
 from orchestration.commands.drill.outages import MERGE_NS, OutageTracker
 from orchestration.commands.drill.records import NS_PER_S, Attempt
-from orchestration.commands.drill.summary import Delay
-from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS, STEADY_PROBE_NS
+from orchestration.commands.drill.summary import Delay, DelayCause
+from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS, STEADY_PROBE_NS
 from orchestration.engines.probe import CONNECT_TIMEOUT_S, Symptom
 from orchestration.histories.operation import Outcome
 
@@ -23,7 +23,7 @@ TOLERANCE_NS: Final = NS_PER_S // 2
 
 class Delays:
     def __init__(self) -> None:
-        self._spans = defaultdict[str, list[tuple[int, int]]](list)
+        self._spans = defaultdict[DelayCause, list[tuple[int, int]]](list)
 
     def add(self, attempt: Attempt) -> None:
         if attempt.node is None:
@@ -32,7 +32,7 @@ class Delays:
         elif attempt.symptom is Symptom.READ_ONLY or attempt.outcome is Outcome.UNKNOWN:
             self._extend(OPEN_CONNECTIONS, attempt.start_ns, attempt.end_ns)
 
-    def _extend(self, cause: str, first_ns: int, last_ns: int) -> None:
+    def _extend(self, cause: DelayCause, first_ns: int, last_ns: int) -> None:
         spans = self._spans[cause]
         while spans and first_ns - spans[-1][1] < MERGE_NS:
             earlier = spans.pop()
@@ -44,7 +44,9 @@ class Delays:
             if delays := [*self._beyond_outages(cause, tracker, end_ns)]:
                 yield max(delays, key=lambda delay: (not delay.is_over, delay.duration_s))
 
-    def _beyond_outages(self, cause: str, tracker: OutageTracker, end_ns: int) -> Iterator[Delay]:
+    def _beyond_outages(
+        self, cause: DelayCause, tracker: OutageTracker, end_ns: int
+    ) -> Iterator[Delay]:
         for first_ns, last_ns in self._spans[cause]:
             near = [
                 (outage.start_ns, outage.end_ns)
@@ -65,7 +67,12 @@ class Delays:
             ends_in_outage = any(last_ns < end for _, end in near)
             is_over |= ends_in_outage
             # Outside an outage, logins are too rare to show when the failures began and ended.
-            margin_ns = STEADY_PROBE_NS if cause == LOGINS and is_over else 0
-            times_ns = sum(near, (first_ns - margin_ns, last_ns + margin_ns * (not ends_in_outage)))
-            duration_s = round((max(times_ns) - min(times_ns)) / NS_PER_S, 3)
+            from_ns, until_ns = first_ns, last_ns
+            if cause == LOGINS and is_over:
+                from_ns -= STEADY_PROBE_NS
+                if not ends_in_outage:
+                    until_ns += STEADY_PROBE_NS
+            for start, end in near:
+                from_ns, until_ns = min(from_ns, start), max(until_ns, end)
+            duration_s = round((until_ns - from_ns) / NS_PER_S, 3)
             yield Delay(cause, duration_s, is_over=is_over)

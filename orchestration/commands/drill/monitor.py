@@ -15,12 +15,13 @@ from rich.text import Text
 
 from orchestration.commands.drill import table
 from orchestration.commands.drill.application import Application
+from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.reader import Reader
 from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, Prompt, Setting, size
 from orchestration.commands.drill.sentences import SYMPTOMS, short_name
 from orchestration.commands.drill.series import LEAD_NS
 from orchestration.commands.drill.trigger import output_of, run_trigger
-from orchestration.commands.drill.writers import MAX_POOL, Writers
+from orchestration.commands.drill.writers import Writers
 from orchestration.config.target import mask_passwords
 from orchestration.engines.probe import Probe, ProbeError, Symptom
 from orchestration.errors import QuorumeterError
@@ -56,14 +57,15 @@ class Monitor:
         self._said: set[object] = set()
         self._window_start = 0.0, 0  # a time, and the number of acknowledged writes then
         self._lost: int | None = None
+        self._reader: Reader | None = None
         self.application: Application | None = None
         # When the wait for the application ends. It is not renewed until the application recovers.
         self._patience_ns: int | None = None
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
-            self._reader = self._reader_probe and Reader(self._reader_probe, self._run, self.now_ns)
-            if self._reader:
+            if self._reader_probe:
+                self._reader = Reader(self._reader_probe, self._run, self.now_ns)
                 stack.callback(self._reader.stop)
             on_ack = self._reader.expect if self._reader else lambda _: None
             self._writers = Writers(self._probe, self._run, self.now_ns, on_ack)
@@ -128,7 +130,7 @@ class Monitor:
             self._expect(self.application.is_ready, problem, self.application.longest_warm_up_s)
 
     def _wait_for_application(self, hint: str = "") -> None:
-        """An application that does not recover in time is a result, and no error."""
+        """Wait until the application runs steadily. A timeout is a result, and not an error."""
         is_caused = self._plan.expect == "no-failover" and self._run.trigger_ns() is not None
         if not (application := self.application) or not (self._tracker.outages or is_caused):
             return
@@ -136,9 +138,8 @@ class Monitor:
         def is_settled() -> bool:
             return application.is_settled(self.known_until_ns)
 
-        self._patience_ns = self._patience_ns or self.now_ns() + round(
-            self._plan.timeout_s * NS_PER_S
-        )
+        if self._patience_ns is None:
+            self._patience_ns = self.now_ns() + round(self._plan.timeout_s * NS_PER_S)
         left_s = min((self._patience_ns - self.now_ns()) / NS_PER_S, self._left_s())
         if not is_settled() and left_s > 0:
             self.say(
@@ -230,7 +231,7 @@ class Monitor:
         return outages[-1].end_ns if outages else 0
 
     def has_recovered(self) -> bool:
-        """Unlike `steady_s`, this does not wait for the end of a split brain."""
+        """Whether writes have been succeeding for a while, even if in a split brain."""
         if self._writers.is_down:
             return False
         last_ack_ns, end_ns = self._tracker.last_ack_ns, self._last_outage_ns()
@@ -241,11 +242,17 @@ class Monitor:
             self._said.add(subject)
             self.say(text)
 
-    def _follow(self) -> None:
-        if crash := self._writers.crash or (self._reader and self._reader.crash):
-            raise crash
+    def _check_clients(self) -> None:
+        """Raise the error that has ended a client's thread or process, if any."""
+        if self._writers.crash:
+            raise self._writers.crash
+        if self._reader and self._reader.crash:
+            raise self._reader.crash
         if self.application:
             self.application.check_running()
+
+    def _follow(self) -> None:
+        self._check_clients()
         outages = self._writers.outages
         if sum(len(outage.gaps) for outage in outages) > MAX_OUTAGES:
             raise QuorumeterError(f"The drill stopped at its limit of {MAX_OUTAGES:,} outages.")
@@ -270,8 +277,8 @@ class Monitor:
         (start_s, before), now_s = self._window_start, self.now_ns() / NS_PER_S
         if (window_s := now_s - start_s) < RATE_WINDOW_S:
             return
-        self._window_start = now_s, self._writers.acknowledged
-        writes = self._writers.acknowledged - before
+        self._window_start = now_s, self._writers.history.acknowledged
+        writes = self._writers.history.acknowledged - before
         is_slow = writes + 1 < MIN_RATE_FRACTION * self._plan.rate_per_s * window_s
         if is_slow and self._writers.steady_s >= window_s:
             self._say_once(
@@ -282,19 +289,19 @@ class Monitor:
 
     def _announce_outages(self) -> None:
         for number, outage in enumerate(self._writers.outages, 1):
-            successor = outage.successor(self._writers.starts)
-            server = (
-                f"a new server ({short_name(successor, outage.old_server)})" if successor else ""
-            )
+            successor = outage.successor(self._writers.logins.starts)
+            server = "the same server"
+            if successor:
+                server = f"a new server ({short_name(successor, outage.old_server)})"
             self._say_once(
                 ("outage", outage.end_ns),
                 f"Outage {number} began at {self._clock_time(outage.start_ns)} and lasted "
-                f"{seconds(outage.downtime_s)}. Writes resumed on {server or 'the same server'}.",
+                f"{seconds(outage.downtime_s)}. Writes resumed on {server}.",
             )
 
     def _read_back(self) -> Check:
         with closing(table.open_leader(self._probe, self._writers.has_ended)) as session:
-            check = self._writers.outcomes.check(session)
+            check = self._writers.history.outcomes.check(session)
             with suppress(ProbeError):
                 self._run.add(table.read_setting(session, check.at_ns))
             return check
@@ -315,7 +322,7 @@ class Monitor:
         return textwrap.shorten(text, SHOWN_ERROR_CHARACTERS, placeholder=" ...")
 
     def _symptom(self) -> str:
-        failure = self._writers.last_failure
+        failure = self._writers.history.last_failure
         if failure is None or failure.end_ns < self._tracker.last_ack_ns:
             return "no response"
         return f"{SYMPTOMS[failure.symptom or Symptom.ERROR]} ({self._short(failure.error)})"
@@ -332,10 +339,11 @@ class Monitor:
         last_ack = self._clock_time(self._tracker.last_ack_ns) if server else "none"
         totals = [
             f"Last acknowledged write: {last_ack}",
-            f"{self._writers.acknowledged:,} acknowledged",
+            f"{self._writers.history.acknowledged:,} acknowledged",
             count(len(outages), "outage"),
-            *([] if self._lost is None else [f"{self._lost:,} lost"]),
         ]
+        if self._lost is not None:
+            totals.append(f"{self._lost:,} lost")
         recent = [seconds(outage.downtime_s) for outage in outages[-SHOWN_OUTAGES:]]
         downtimes = [Text(f"Latest downtimes: {', '.join(recent)}", "dim")] if recent else []
         return Group(state, Text(" · ".join(totals)), *downtimes)

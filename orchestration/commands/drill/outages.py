@@ -1,4 +1,9 @@
-"""Finds the outages in a stream of writes, for the live view and for the report; pure."""
+"""Finds the outages in a stream of writes, for the live view and for the report; pure.
+
+Invariant: one server is the leader at a time, and downtime is a gap between acknowledgments of
+leaders. A former leader that acknowledges beside the current one is in a split brain. It leads
+again only if new connections reach it and the current one falls silent.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

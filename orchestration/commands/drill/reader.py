@@ -3,6 +3,10 @@
 Connections take turns, so that a load balancer can lead to every replica. Each follows the writes
 of its turn until they are visible, because a faster replica would hide the delay of a slower one.
 It reads them all with one query. Writes that it cannot read, because it fails or hangs, are missed.
+
+One lock guards every change of the counts, the list of turns, the current turn and each turn's
+writes. It is never held during network I/O. `expect` is called with the lock of `Writers` held, so
+the reader must never call the writers.
 """
 
 import threading
@@ -15,6 +19,7 @@ from typing import Final
 
 from orchestration.commands.drill import table
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun, Reads
+from orchestration.commands.drill.timing import DRAIN_NS
 from orchestration.engines.probe import Probe, ProbeError, Session
 
 TURN_S: Final = 1.0
@@ -28,7 +33,6 @@ MAX_WAIT_NS: Final = 60 * NS_PER_S
 PRECISION: Final = 0.02
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.1
 SAVE_NS: Final = 10 * NS_PER_S
-DRAIN_NS: Final = 5 * NS_PER_S
 
 
 @dataclass(slots=True, eq=False)
@@ -157,6 +161,8 @@ class Reader:
             # A server can hold a read back until it has caught up, so only the response counts.
             self._see(turn, present, now_ns)
             self._expire_and_save(turn)
+
+    # --- called only with the lock held -----------------------------------------------------------
 
     def _miss_unread(self, turn: _Turn) -> None:
         self._reads.writes += len(turn.unread)

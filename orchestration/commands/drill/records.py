@@ -39,6 +39,7 @@ Ranges = list[tuple[int, int]]
 """Ascending numbers. Each pair has a first number, and the one after the last."""
 Expectation = Literal["failover", "no-failover"]
 Record = TypeVar("Record")
+# Guards the events file, to which the writers, the reader and the checks append from their threads.
 _EVENTS_LOCK: Final = threading.Lock()
 
 

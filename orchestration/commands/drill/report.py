@@ -2,21 +2,22 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, Literal
 
 from orchestration import shell
 from orchestration.analysis.intervals import worst
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.drill import application_sentences, charts, results, sentences
+from orchestration.commands.drill.doubts import Doubt, find_doubts
 from orchestration.commands.drill.records import NS_PER_S, DrillManifest, DrillRun, read
 from orchestration.commands.drill.sentences import (
-    NAMES,
     SYMPTOMS,
+    TOPIC_OF_QUANTITY,
+    Topic,
     measured_value,
     short_name,
 )
 from orchestration.commands.drill.summary import (
-    NOT_RECOVERED,
     DrillSummary,
     OutageResult,
     RequestResult,
@@ -46,7 +47,8 @@ from orchestration.runs.folder import to_json
 from orchestration.text import ABSENT, count, exact, seconds, series, share
 
 MAX_ROWS: Final = 20
-STATUSES: Final[dict[str, tuple[str, Tone]]] = {
+Status = Literal["valid", "violated", "breached", "broken", "undecided", "unknown"]
+STATUSES: Final[dict[Status, tuple[str, Tone]]] = {
     "valid": ("valid", "good"),
     "violated": ("data loss", "bad"),
     "breached": ("breached", "bad"),
@@ -76,28 +78,25 @@ JUNIT_FAULTS: Final[dict[str, "junit.Fault"]] = {
 
 
 def document(run: DrillRun, summary: DrillSummary) -> Document:
-    manifest, plan, verdict = run.manifest, run.manifest.plan, str(summary.verdict)
+    manifest, plan = run.manifest, run.manifest.plan
     conditions = (
         f"Measured on {manifest.engine_version} ({manifest.durability}) at {plan.url}, with "
         f"{exact(plan.rate_per_s)} writes/s."
     )
     footnote = conditions.replace("\n", " ") + f"\n{summary.run}"
-    if verdict != "violated" and summary.result == "breached":
-        verdict = "breached"
-    elif verdict == "unknown" and summary.doubts == [NOT_RECOVERED]:
-        verdict = "broken"
-    elif verdict == "unknown" and not summary.doubts:
-        verdict = "undecided"
     chart, *other_charts = _charts(run, summary, footnote)
-    doubt = Caution(literal(f"The evidence is incomplete, because {series(summary.doubts)}."))
+    warnings = [*sentences.warnings(summary)]
+    if summary.doubts:
+        reasons = series(summary.doubts)
+        warnings.append(Caution(literal(f"The evidence is incomplete, because {reasons}.")))
     return Document(
         name=summary.run,
-        judgements=[Judgement("Verdict", *STATUSES[verdict])],
+        judgements=[Judgement("Verdict", *STATUSES[_status(manifest, summary)])],
         sentence=sentences.headline(summary),
         results=[*_results(manifest, summary), *_circumstances(manifest, summary)],
         chart=chart,
         table=_main_table(summary),
-        warnings=[*sentences.warnings(summary), *([doubt] if summary.doubts else [])],
+        warnings=warnings,
         blocks=_problems(run, summary),
         details=[
             *(replace(other, heading=other.shows) for other in other_charts),
@@ -108,6 +107,19 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
         ],
         footnote=footnote,
     )
+
+
+def _status(manifest: DrillManifest, summary: DrillSummary) -> Status:
+    if summary.verdict == "violated":
+        return "violated"
+    if summary.result == "breached":
+        return "breached"
+    if summary.verdict == "valid":
+        return "valid"
+    doubts = [*find_doubts(summary, manifest.plan)]
+    if doubts == [Doubt.NOT_RECOVERED]:
+        return "broken"
+    return "unknown" if doubts else "undecided"
 
 
 def _charts(run: DrillRun, summary: DrillSummary, footnote: str) -> list[Chart]:
@@ -130,12 +142,18 @@ def _charts(run: DrillRun, summary: DrillSummary, footnote: str) -> list[Chart]:
 
 def _results(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]:
     values = sentences.main_results(summary, manifest.plan)
-    for name in dict.fromkeys(NAMES.values()):
-        tests = [test for test in summary.requirements if NAMES.get(test.quantity) == name]
-        verdicts = (f"{test.result.replace('breached', 'FAILED')}: {test.text}" for test in tests)
+    for topic in Topic:
+        tests = [
+            test for test in summary.requirements if TOPIC_OF_QUANTITY.get(test.quantity) is topic
+        ]
+        verdicts = []
+        for test in tests:
+            label = "FAILED" if test.result == "breached" else test.result
+            verdicts.append(f"{label}: {test.text}")
         tone = sections.TONES[worst(test.result for test in tests) or "passed"]
-        if tests or name in values:
-            yield Result(name, values.get(name, "not measured"), literal("; ".join(verdicts)), tone)
+        if tests or topic in values:
+            value = values.get(topic, "not measured")
+            yield Result(topic.value, value, literal("; ".join(verdicts)), tone)
 
 
 def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]:
@@ -176,7 +194,8 @@ def _change(outage: OutageResult) -> str:
     old, new = outage.old_server, outage.new_server
     if new:
         return literal(f"moved from {short_name(old, new)} to {short_name(new, old)}")
-    return literal(short_name(old)) + " resumed, without a failover" * outage.is_over
+    name = literal(short_name(old))
+    return f"{name} resumed, without a failover" if outage.is_over else name
 
 
 def _interrupted(outage: OutageResult) -> str:
@@ -191,12 +210,13 @@ def _interrupted(outage: OutageResult) -> str:
 
 
 def _unknown(outage: OutageResult) -> str:
-    is_checked = outage.unknown and outage.committed is not None
-    return f"{outage.unknown:,}" + (f" ({outage.committed:,} committed)" if is_checked else "")
+    if outage.unknown and outage.committed is not None:
+        return f"{outage.unknown:,} ({outage.committed:,} committed)"
+    return f"{outage.unknown:,}"
 
 
 def _problems(run: DrillRun, summary: DrillSummary) -> list[Block]:
-    """A terminal gets these with the exit code instead."""
+    """Return a section on what went wrong. A terminal gets that with the exit code instead."""
     passages = []
     if run.manifest.message:
         first_line, _, other_lines = run.manifest.message.partition("\n")
@@ -210,7 +230,7 @@ def _problems(run: DrillRun, summary: DrillSummary) -> list[Block]:
 def _main_table(summary: DrillSummary) -> Table | None:
     if summary.application and summary.has_fault:
         return request_table(summary.application.kinds)
-    return _worst_outages(summary) if summary.outages[1:] else None
+    return _worst_outages(summary) if len(summary.outages) > 1 else None
 
 
 def request_table(requests: Sequence[RequestResult]) -> Table:
@@ -264,15 +284,17 @@ def _outage_columns(
         words("started", [f"{outage.started_at:%H:%M:%S}" for outage in outages], rank=2),
         words("failover", ["yes" if outage.new_server else "no" for outage in outages]),
         Column("k", [ABSENT if outage.k is None else str(outage.k) for outage in outages], rank=1),
-        Column(
-            "downtime",
-            ["> " * (not outage.is_over) + seconds(outage.downtime_s) for outage in outages],
-        ),
+        Column("downtime", [*map(_outage_downtime, outages)]),
         Column(
             "lost writes" if is_verified else "lost so far",
             ["unknown" if outage.lost is None else f"{outage.lost:,}" for outage in outages],
         ),
     ]
+
+
+def _outage_downtime(outage: OutageResult) -> str:
+    text = seconds(outage.downtime_s)
+    return text if outage.is_over else f"> {text}"
 
 
 def _all_outages(summary: DrillSummary) -> Table:
@@ -342,14 +364,14 @@ def _settings(manifest: DrillManifest) -> ClusterInfo:
             "server": manifest.engine_version,
             "durability": manifest.durability,
             "write_rate": f"{exact(plan.rate_per_s)} per second",
-            "locustfile": plan.workload and plan.workload.path,
-            "application": plan.workload and plan.workload.host,
+            "locustfile": plan.workload.path if plan.workload else None,
+            "application": plan.workload.host if plan.workload else None,
             "users": plan.users or None,
             "spawn_rate": plan.spawn_rate,
             "trigger": plan.trigger,
             "expected": plan.expect,
             "rounds": plan.times or None,
-            "settling_time": plan.trigger and format_duration(plan.settle_s),
+            "settling_time": format_duration(plan.settle_s) if plan.trigger else "",
             "timeout": format_duration(plan.timeout_s),
         },
     )

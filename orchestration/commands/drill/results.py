@@ -113,7 +113,7 @@ def summarise(run: DrillRun) -> DrillSummary:
     summary.application = _application_result(run, tracker.outages, summary.timeline, end_ns)
     judge(summary, plan)
     summary.sentence = " ".join(
-        [f"{name}: {value}." for name, value in main_results(summary, plan).items()]
+        [f"{topic.value}: {value}." for topic, value in main_results(summary, plan).items()]
         + [warning.cause for warning in warnings(summary)]
     )
     return summary
@@ -130,9 +130,12 @@ def _application_result(
     for line in takewhile(lambda line: line.end_ns <= end_ns, attribute_exceptions(run.requests())):
         has_failed = recovery.add(line)
         if isinstance(line, Response):
-            (failed if has_failed else succeeded)[line.end_ns // step_ns] += 1
+            counts = failed if has_failed else succeeded
+            counts[line.end_ns // step_ns] += 1
     result = recovery.result()
-    return result and msgspec.structs.replace(result, succeeded=succeeded, failed=failed)
+    if result is None:
+        return None
+    return msgspec.structs.replace(result, succeeded=succeeded, failed=failed)
 
 
 def _outage_result(

@@ -1,8 +1,8 @@
 """The results of a drill in words."""
 
-import re
 import statistics
 from collections.abc import Iterator
+from enum import Enum
 from typing import Final
 
 from orchestration.commands.drill import application_sentences
@@ -15,8 +15,8 @@ from orchestration.commands.drill.summary import (
     ReaderResult,
     RequirementResult,
 )
-from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS
-from orchestration.engines.probe import Symptom
+from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS
+from orchestration.engines.probe import Symptom, address_of_server
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
 from orchestration.text import count, fixed, ms, seconds, share
@@ -32,33 +32,47 @@ _DELAYS: Final = {
     LOGINS: "New connections failed",
     OPEN_CONNECTIONS: "Open connections stayed on a read-only or silent server",
 }
-DOWNTIME: Final = "Downtime (RTO)"
-LOSS: Final = "Data loss (RPO)"
-# The result that each quantity of a requirement concerns.
-NAMES: Final = {
-    "downtime": DOWNTIME,
-    "lost": LOSS,
-    "rpo": LOSS,
-    "app_downtime": "App downtime",
-    "app_errors": "App errors",
-    "stale": "Stale reads",
-    "visible": "Visible after",
+
+
+class Topic(Enum):
+    """A line of the results. The value is its label."""
+
+    DOWNTIME = "Downtime (RTO)"
+    LOSS = "Data loss (RPO)"
+    APP_DOWNTIME = "App downtime"
+    APP_ERRORS = "App errors"
+    STALE = "Stale reads"
+    VISIBLE = "Visible after"
+
+
+TOPIC_OF_QUANTITY: Final = {
+    "downtime": Topic.DOWNTIME,
+    "lost": Topic.LOSS,
+    "rpo": Topic.LOSS,
+    "app_downtime": Topic.APP_DOWNTIME,
+    "app_errors": Topic.APP_ERRORS,
+    "stale": Topic.STALE,
+    "visible": Topic.VISIBLE,
 }
 
 
 def short_name(server: str, other: str = "") -> str:
     """Return a server's address, or its whole name if ``other`` has the same address."""
-    address, other_address = (
-        re.split(r" started |, server_id ", name)[0] for name in (server, other)
-    )
-    return server if address == other_address else address
+    address = address_of_server(server)
+    return server if address == address_of_server(other) else address
 
 
 def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
     def text(value: float) -> str:
-        texts = {"stale": share(value / 100), "visible": ms(value)}
-        texts |= dict.fromkeys(("lost", "app_errors"), fixed(value, 0))
-        return texts.get(test.quantity, seconds(value / 1_000))
+        match test.quantity:
+            case "stale":
+                return share(value / 100)
+            case "visible":
+                return ms(value)
+            case "lost" | "app_errors":
+                return fixed(value, 0)
+            case _:
+                return seconds(value / 1_000)
 
     if test.value is None:
         return "nothing"
@@ -130,24 +144,21 @@ def _client_setting(summary: DrillSummary) -> str:
     return f" ({literal(summary.client_setting)})" if summary.client_setting else ""
 
 
-def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[str, str]:
+def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[Topic, str]:
     results = {}
     if summary.outages or summary.lost or summary.doubts or not plan.is_about_reads:
-        results = {DOWNTIME: _downtime(summary), LOSS: _loss(summary)}
+        results = {Topic.DOWNTIME: _downtime(summary), Topic.LOSS: _loss(summary)}
     if (app := summary.application) and summary.has_fault:
-        results |= {
-            NAMES["app_downtime"]: application_sentences.downtime(app),
-            NAMES["app_errors"]: application_sentences.errors(app),
-        }
+        results[Topic.APP_DOWNTIME] = application_sentences.downtime(app)
+        results[Topic.APP_ERRORS] = application_sentences.errors(app)
     if (reader := summary.reader) and reader.writes:
         p50, p99 = (
             "unknown" if time is None else ms(time) for time in (reader.p50_ms, reader.p99_ms)
         )
-        results |= {
-            NAMES["stale"]: f"{reader.stale:,} of {reader.writes:,}"
-            + f" ({share(reader.stale / reader.writes)})" * (100 * reader.stale >= reader.writes),
-            NAMES["visible"]: f"{p50} (median), {p99} (p99)",
-        }
+        results[Topic.STALE] = f"{reader.stale:,} of {reader.writes:,}"
+        if 100 * reader.stale >= reader.writes:
+            results[Topic.STALE] += f" ({share(reader.stale / reader.writes)})"
+        results[Topic.VISIBLE] = f"{p50} (median), {p99} (p99)"
     return results
 
 
@@ -156,22 +167,26 @@ def _downtime(summary: DrillSummary) -> str:
         if summary.has_fault:
             return f"none (longest pause: {seconds(summary.longest_gap_s)})"
         return "not measured"
-    median = f" (longest; median: {seconds(statistics.median(times_s))})" * (len(times_s) > 1)
-    return f"{'at least ' * (not summary.outages[-1].is_over)}{seconds(max(times_s))}{median}"
+    text = seconds(max(times_s))
+    if not summary.outages[-1].is_over:
+        text = f"at least {text}"
+    if len(times_s) > 1:
+        text += f" (longest; median: {seconds(statistics.median(times_s))})"
+    return text
 
 
 def _loss(summary: DrillSummary) -> str:
     text = f"{summary.lost:,}" if summary.lost else "none"
     text += f" of {count(summary.acknowledged, 'write')}"
     if not summary.is_verified:
-        return "unknown" + f" ({text} missing so far)" * bool(summary.lost)
+        return f"unknown ({text} missing so far)" if summary.lost else "unknown"
     if not summary.has_fault and not summary.lost:
         return "not measured"
     return text + _lost_span(summary)
 
 
 def _lost_span(summary: DrillSummary) -> str:
-    """Unlike the number of lost writes, their time span does not depend on ``--rate``."""
+    """Return ", spanning 1.20 s". Unlike a count of writes, this does not depend on ``--rate``."""
     losing = [outage for outage in summary.outages if outage.lost]
     if summary.unattributed or not losing:
         return ""
@@ -208,13 +223,7 @@ def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
             )
             break
     if split := [outage for outage in summary.outages if outage.split_brain_s]:
-        is_open = any(is_split_brain_open(outage, summary.duration_s) for outage in split)
-        yield Caution(
-            f"Split brain after {count(len(split), 'outage')}: the old server kept acknowledging "
-            f"writes for {'at least ' * is_open}"
-            f"{seconds(max(outage.split_brain_s for outage in split))}.",
-            "It may still have the drill's table.",
-        )
+        yield _split_brain_warning(split, summary.duration_s)
     for delay in summary.delays:
         bound = "up to" if delay.is_over else "at least"
         yield Caution(
@@ -241,6 +250,17 @@ def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
         yield Caution(
             f"The drill was suspended or starved of CPU time for {seconds(summary.paused_s)}."
         )
+
+
+def _split_brain_warning(outages: list[OutageResult], duration_s: float) -> Caution:
+    longest = seconds(max(outage.split_brain_s for outage in outages))
+    if any(is_split_brain_open(outage, duration_s) for outage in outages):
+        longest = f"at least {longest}"
+    return Caution(
+        f"Split brain after {count(len(outages), 'outage')}: the old server kept acknowledging "
+        f"writes for {longest}.",
+        "It may still have the drill's table.",
+    )
 
 
 def _reader_warnings(reader: ReaderResult, failovers: int) -> Iterator[Caution]:

@@ -11,12 +11,8 @@ from orchestration.commands.drill.records import Expectation, Round
 SCHEMA: Final = 1
 UNOBSERVED: Final = "unobserved"
 """Takes the place of a symptom for downtime in which no attempt failed or had to wait."""
-NOT_RECOVERED: Final = "the application did not recover"
-NOT_CONFIRMED: Final = "the application was not seen to recover"
-NOT_OBSERVED: Final = "no request of the application showed the outage"
-APPLICATION_DOUBTS: Final = (NOT_RECOVERED, NOT_CONFIRMED, NOT_OBSERVED)
-"""The doubts that leave the results on the database complete."""
 
+DelayCause = Literal["logins", "open_connections"]
 RequestState = Literal["working", "failing", "hanging", "unconfirmed", "unchecked", "ambiguous"]
 
 
@@ -46,7 +42,7 @@ class OutageResult(msgspec.Struct, kw_only=True):
 class Delay(msgspec.Struct, frozen=True):
     """How long one kind of client failed, including the outages in that time."""
 
-    cause: str
+    cause: DelayCause
     duration_s: float
     is_over: bool
 

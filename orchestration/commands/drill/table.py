@@ -34,7 +34,7 @@ def in_background(work: Callable[[], T]) -> Future[T]:
     return future
 
 
-def within(limit_s: float, work: Callable[[], T]) -> T:
+def call_with_timeout(limit_s: float, work: Callable[[], T]) -> T:
     """Call a function with a time limit. Ctrl-C works meanwhile, also on Windows."""
     future, deadline_s = in_background(work), time.monotonic() + limit_s
     while not wait([future], POLL_S).done:
@@ -45,9 +45,10 @@ def within(limit_s: float, work: Callable[[], T]) -> T:
 
 
 def write(session: Session, number: int, has_ended: Callable[[], bool] = lambda: False) -> None:
-    """A new leader lacks the table if it was far behind. That is data loss, but not downtime.
+    """Write a row, and create the table again if it is missing.
 
-    Once the drill has ended, the table may be missing because it was removed, and must stay so.
+    A new leader lacks the table if it was far behind. That is data loss, but not downtime. Once the
+    drill has ended, the table may be missing because it was removed, and must stay so.
     """
     if has_ended():
         raise ProbeError(Symptom.TIMED_OUT, "the drill has ended", is_definite=True)
@@ -98,7 +99,7 @@ def exists(probe: Probe) -> bool:
 
 
 def drop(probe: Probe) -> None:
-    """Without writing the marker, which would recreate a table that is already gone."""
+    """Remove the table. This avoids `open_leader`, whose write would recreate a missing one."""
     with closing(probe.connect(for_writes=True)) as session:
         session.drop()
 

@@ -1,25 +1,24 @@
-"""Decides what a drill has shown: its requirements, its verdict and its exit code; pure."""
+"""Decides what a drill has shown: its requirements, its verdict and its exit code; pure.
+
+Invariant: each quantity is an interval that contains its true value. A requirement passes only if
+both ends meet it, and is breached only if neither does.
+"""
 
 import math
-from collections.abc import Iterator
-from itertools import pairwise
 from typing import NamedTuple
 
 from orchestration.analysis.intervals import Interval, Result, compare_with_limit, worst
 from orchestration.analysis.stats import greatest_share
-from orchestration.commands.drill.reader import DRAIN_NS
-from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, DrillPlan
+from orchestration.commands.drill.doubts import describe_doubt, find_doubts
+from orchestration.commands.drill.records import NS_PER_MS, DrillPlan
 from orchestration.commands.drill.sentences import headline, measured_value
 from orchestration.commands.drill.summary import (
-    NOT_CONFIRMED,
-    NOT_OBSERVED,
-    NOT_RECOVERED,
     UNOBSERVED,
-    ApplicationResult,
     DrillSummary,
     ReaderResult,
     RequirementResult,
 )
+from orchestration.commands.drill.timing import DRAIN_NS
 from orchestration.config.requirements import Requirement
 from orchestration.errors import ExitCode
 from orchestration.text import series
@@ -47,7 +46,7 @@ def judge(summary: DrillSummary, plan: DrillPlan) -> None:
     tests = [_test(requirement, summary) for requirement in dict.fromkeys(plan.requirements)]
     summary.requirements = tests
     summary.result = worst(test.result for test in tests)
-    summary.doubts = [*_doubts(summary, plan)]
+    summary.doubts = [describe_doubt(doubt, summary) for doubt in find_doubts(summary, plan)]
     on_loss = [test.result for test in tests if test.quantity in {"lost", "rpo"}]
     if summary.lost and (not on_loss or "breached" in on_loss):
         summary.verdict = "violated"
@@ -85,61 +84,6 @@ def downtime_at_most_s(summary: DrillSummary) -> float | None:
     downtimes = filter(None, (_downtime(summary), _application("app_downtime", summary)))
     most_ms = max((downtime.interval.most for downtime in downtimes), default=math.inf)
     return None if summary.doubts or math.isinf(most_ms) else most_ms / 1_000
-
-
-def _doubts(summary: DrillSummary, plan: DrillPlan) -> Iterator[str]:
-    """Yield a clause for each reason why the measurements are incomplete, whatever the limits."""
-    if not summary.acknowledged:
-        yield "no write was acknowledged"
-        return
-    if summary.has_fault:
-        yield from _fault_doubts(summary)
-    elif not plan.is_about_reads:
-        yield "no outage was seen"
-    if summary.is_check_misdirected:
-        yield "the final check read a server that had been replaced"
-    elif not summary.is_verified:
-        yield "the final check has not been made"
-    if summary.reader and not summary.reader.writes:
-        yield "the reader measured no write"
-    if plan.workload and summary.has_fault and summary.application is None:
-        yield "no request of the application succeeded beforehand"
-    if summary.status != "complete":
-        yield "the drill ended early"
-
-
-def _fault_doubts(summary: DrillSummary) -> Iterator[str]:
-    if not all(outage.is_over for outage in summary.outages):
-        yield "the last outage did not end"
-    elif summary.status == "complete":
-        yield from _unmet_expectation(summary)
-        if summary.application:
-            yield from _application_doubts(summary.application)
-
-
-def _unmet_expectation(summary: DrillSummary) -> Iterator[str]:
-    if summary.expect == "no-failover" and summary.failovers:
-        yield "the primary changed despite --expect no-failover"
-    if summary.expect != "failover":
-        return
-    if not summary.failovers:
-        yield "the primary did not change despite --expect failover"
-        return
-    failovers_s = [outage.end_s for outage in summary.outages if outage.new_server]
-    starts_s = [round_.start_ns / NS_PER_S for round_ in summary.rounds]
-    for number, (start_s, next_s) in enumerate(pairwise([*starts_s, math.inf]), 1):
-        if not any(start_s <= at_s < next_s for at_s in failovers_s):
-            yield f"the primary did not change in round {number} despite --expect failover"
-            return
-
-
-def _application_doubts(app: ApplicationResult) -> Iterator[str]:
-    if app.is_broken:
-        yield NOT_RECOVERED
-    elif not app.is_recovered:
-        yield NOT_CONFIRMED
-    elif not app.is_observed:
-        yield NOT_OBSERVED
 
 
 def interval_of(quantity: str, summary: DrillSummary) -> Interval:

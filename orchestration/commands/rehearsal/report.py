@@ -77,7 +77,7 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
     )
 
 
-def _status(summary: RehearsalSummary) -> str:
+def _status(summary: RehearsalSummary) -> drill_report.Status:
     if summary.verdict == "breached" and any(fault.has_failed for fault in summary.faults):
         return "broken"
     return summary.verdict

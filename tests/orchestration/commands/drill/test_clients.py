@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-from orchestration.commands.drill import monitor, reader, table, writers
+from orchestration.commands.drill import monitor, pool, reader, table, writers
 from orchestration.commands.drill.outages import OutageTracker
 from orchestration.commands.drill.records import DrillPlan, DrillRun, Reads
 from orchestration.engines.probe import MissingTableError, Probe, ProbeError, ServerInfo, Symptom
@@ -111,8 +111,8 @@ def drill(database, tmp_path):
                 assert running.wait(condition, 60), output.getvalue()
 
             def more_writes(more):
-                wanted = running._writers.acknowledged + more
-                until(lambda: running._writers.acknowledged >= wanted)
+                wanted = running._writers.history.acknowledged + more
+                until(lambda: running._writers.history.acknowledged >= wanted)
 
             yield SimpleNamespace(
                 run=run,
@@ -147,7 +147,7 @@ def block_commits(running, database):
     """Return the sessions whose writes hang, once the drill holds further writes back."""
     blocked = []
     database.on_write = lambda session: (blocked.append(session), database.hang(session))
-    running.until(lambda: len(blocked) >= writers.MAX_UNANSWERED)
+    running.until(lambda: len(blocked) >= pool.MAX_UNANSWERED)
     more_logins(running, database, 3)
     return blocked
 
@@ -204,12 +204,12 @@ def test_few_writes_follow_those_that_timed_out_until_one_succeeds(drill, databa
     with drill() as running:
         running.more_writes(1)
         database.on_write = block
-        running.until(lambda: running.writers.last_failure)
-        assert len(sent) == writers.MAX_UNANSWERED
+        running.until(lambda: running.writers.history.last_failure)
+        assert len(sent) == pool.MAX_UNANSWERED
         timeout.set()
         logins = database.logins
         running.until(lambda: database.logins > logins + 20)
-        assert len(sent) == writers.MAX_UNANSWERED + 1
+        assert len(sent) == pool.MAX_UNANSWERED + 1
         database.released.set()
         running.more_writes(10)
 
@@ -239,7 +239,7 @@ def test_blocked_server_keeps_its_connections_although_some_logins_fail(drill, d
     with drill() as running:
         running.more_writes(1)
         blocked = block_commits(running, database)
-        assert len(blocked) == writers.MAX_UNANSWERED
+        assert len(blocked) == pool.MAX_UNANSWERED
         for _ in range(8):
             refuse_some_logins(running, database)
             more_logins(running, database, 3)
@@ -394,10 +394,10 @@ def test_failback_behind_a_transaction_pooler_is_no_split_brain(drill, database)
 @pytest.mark.usefixtures("fast_probes")
 def test_pool_is_replaced_if_its_connections_go_silent(drill, database):
     with drill(200) as running:
-        running.until(lambda: len(running.writers._idle) == writers.MAX_POOL)
+        running.until(lambda: len(running.writers._pool.idle) == pool.MAX_POOL)
         silent = {*database.sessions}
         database.on_write = lambda session: session in silent and database.hang(session)
-        running.more_writes(writers.MAX_POOL + 1)
+        running.more_writes(pool.MAX_POOL + 1)
         since_ns = running.writers.tracker.last_ack_ns
         running.until(
             lambda: any(
@@ -411,7 +411,7 @@ def test_wait_for_a_silent_old_leader_at_the_end_is_no_outage(drill, database, m
     with drill() as running:
         running.more_writes(1)
         database.on_write = lambda session: session.server == "a" and database.hang(session)
-        running.until(lambda: any(pending.number for pending in [*running.writers._pending]))
+        running.until(lambda: any(pending.number for pending in [*running.writers._pool.pending]))
         database.server = "b"
         running.more_writes(5)
     assert [*running.run.attempts()][-1].outcome is Outcome.UNKNOWN
@@ -422,7 +422,7 @@ def test_write_that_outlasts_the_drill_does_not_bring_the_table_back(drill, data
     with drill() as running:
         running.more_writes(1)
         database.on_write = database.hang
-        running.until(lambda: any(pending.number for pending in [*running.writers._pending]))
+        running.until(lambda: any(pending.number for pending in [*running.writers._pool.pending]))
     database.rows = None
     database.released.set()
     wait_for(lambda: not database.sessions, "all connections are closed")

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from orchestration.commands.drill.records import Setting
 from orchestration.commands.drill.results import summarise
 from orchestration.commands.drill.sentences import headline, warnings
-from orchestration.commands.drill.summary import NOT_RECOVERED, ApplicationResult
+from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.drill.verdict import conclude, downtime_at_most_s, judge
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.engines.revealed import Revealed
@@ -62,8 +62,8 @@ def test_application_is_not_blamed_if_the_drill_stopped_watching_it(tmp_path, st
     run = Simulation([Incident()], warmup_s=6).save(tmp_path, status=status)
     summary = summarise(add_application(run, {"POST /orders": (6, 99)}))
     assert summary.verdict == "unknown"
-    assert (NOT_RECOVERED in summary.doubts) is is_blamed
-    assert (NOT_RECOVERED in headline(summary).lower()) is is_blamed
+    assert ("the application did not recover" in summary.doubts) is is_blamed
+    assert ("the application did not recover" in headline(summary).lower()) is is_blamed
 
 
 def test_only_failovers_that_lost_writes_count_as_losing(tmp_path):
