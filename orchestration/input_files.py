@@ -138,7 +138,7 @@ def chunks_of(file: BinaryIO) -> Iterator[bytes]:
 
 
 def join_chunks(chunks: Iterable[bytes]) -> bytes:
-    """Unlike `bytes.join`, this does not hold the content twice."""
+    """Concatenate chunks. Unlike `bytes.join`, this does not hold the content twice."""
     content = BytesIO()
     content.writelines(chunks)
     return content.getvalue()

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Literal
 
-from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.guarantees import Layout, guarantees, majority_quorum
 from orchestration.analysis.links import Link
 from orchestration.engines.address import check_parameters, scheme_of, split_single_host
 from orchestration.engines.spec import Ack, ClusterSpec, DelayModel, Place
@@ -334,7 +334,8 @@ class Engine:
     def quorums(self, followers: int, acks: Iterable[str] = ()) -> range:
         """The possible values of k. A majority of 3 members is the leader and k=1."""
         if "majority" in acks:
-            return range((followers + 1) // 2, (followers + 1) // 2 + 1)
+            k = majority_quorum(followers)
+            return range(k, k + 1)
         return range(min(followers, self.largest_k or followers) + 1)
 
     def who_counts(self, k: int | str, settings: Iterable[str] = ()) -> str:

@@ -86,7 +86,7 @@ def flattened(manifest: Manifest) -> dict[str, Any]:
 
 
 def _digest(digest: str) -> str:
-    return digest and f"SHA-256 {digest[:DIGEST_CHARACTERS]}"
+    return f"SHA-256 {digest[:DIGEST_CHARACTERS]}" if digest else ""
 
 
 def describe(settings: Mapping[str, Any]) -> list[tuple[str, str]]:

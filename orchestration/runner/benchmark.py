@@ -159,7 +159,7 @@ def begin(
         **more,
     }
     if workers is not None:
-        details["workers"] = {"address": workers.address and list(workers.address)}
+        details["workers"] = {"address": list(workers.address) if workers.address else None}
     run = ActiveRun.create(
         request.out or DEFAULT_OUT,
         scenario.name,

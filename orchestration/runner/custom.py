@@ -153,7 +153,8 @@ def read_locustfile(
         print_problem(note)
     host = ""
     if locustfile.kind == "locust":
-        host = locustfile.host and parse_host(locustfile.host, "The host in Locust's settings")
+        if locustfile.host:
+            host = parse_host(locustfile.host, "The host in Locust's settings")
         _announce(path, locustfile.classes, has_counts=users is not None)
     elif options.host is not None:
         raise UsageError(

@@ -154,7 +154,7 @@ class Measurement:
 
     @property
     def _trials_run(self) -> int:
-        """Unlike `trials_done`, this does not count the rows that a quick sweep derives."""
+        """The number of finished trials, without the rows that a quick sweep derives."""
         return self.trials_done // (len(self.scenario.quorums) if self.scenario.is_quick else 1)
 
     @property

@@ -63,10 +63,10 @@ def inspect_locustfile(
             raise UsageError(f"Locust cannot run {path}:\n{processes.tail(log_path)}")
         inspection: Inspection = msgspec.json.decode(answer_path.read_bytes(), type=Inspection)
     if isinstance(inspection, Unusable):
-        # A module's name is not its package's, and a guess could install a stranger's package.
-        advice = (
-            ". Install it, with the name of its package in place of PACKAGE: "
-            + command_to_install("PACKAGE")
-        )
-        raise UsageError(inspection.message + advice * inspection.lacks_module)
+        message = inspection.message
+        if inspection.lacks_module:
+            # A module's name is not its package's, and a guess could install a stranger's package.
+            message += ". Install it, with the name of its package in place of PACKAGE: "
+            message += command_to_install("PACKAGE")
+        raise UsageError(message)
     return inspection

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from orchestration import shell
+from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import UNKNOWN, Advice, Option
@@ -143,6 +144,6 @@ class NextRuns(NamedTuple):
         # A chaos run has one size, which must be the largest of the sweep.
         if name != "chaos" or engine.axis == "k":
             options |= self._select(quorums)
-        elif spec.followers // 2 not in quorums:
+        elif majority_quorum(spec.followers) not in quorums:
             return "advice can use a chaos run only for the largest size of a sweep"
         return f"run {code(shell.join(['quorumeter', name, *shell.to_words({**options, **more})]))}"

@@ -180,7 +180,7 @@ class MongoSession:
             self._client.close()
 
     def _wait_for_member(self, start_s: float) -> None:
-        """Unlike PyMongo's server selection, give up as soon as every member has responded.
+        """Wait for a suitable member. Unlike PyMongo, give up once every member has responded.
 
         Attempts would otherwise pile up during an election, and its last seconds would look like
         a timeout.
@@ -264,7 +264,7 @@ def _symptom_of(error: Exception) -> Symptom:
 def _probe_errors(
     client: pymongo.MongoClient[Any] | None = None, *, is_definite: bool | None = None
 ) -> Iterator[None]:
-    """Without ``is_definite``, the error decides whether the operation can have had an effect."""
+    """Raise any error as a `ProbeError`. By default, the error decides whether that is definite."""
     try:
         yield
     except ProbeError:

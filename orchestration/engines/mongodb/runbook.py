@@ -26,7 +26,7 @@ def parameters(policy: Policy) -> dict[str, str | int]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    """Only the runs' addresses are known, so the change is never taken to be in force."""
+    # Only the runs' addresses are known, so the change is never taken to be in force.
     options = _options(policy)
     setting = f"`w={options['w']}`"
     change = Step(

@@ -78,7 +78,10 @@ class MysqlSession:
             detail = f"{where}: {connector.explain(error)}"
             raise ProbeError(_symptom_of(error), detail, is_definite=True) from error
         try:
-            self._transaction() if for_writes else self._identify()
+            if for_writes:
+                self._transaction()
+            else:
+                self._identify()
         except ProbeError:
             self.close()
             raise
@@ -233,11 +236,14 @@ class MysqlProbe(Probe):
             hosts = random.sample(hosts, len(hosts))
         elif scheme.endswith(":replication") and not for_writes:
             hosts = [*random.sample(hosts[1:], len(hosts) - 1), hosts[0]]
+        timeout_s = CONNECT_TIMEOUT_S
+        if len(hosts) > 1 and self.host_timeout_s:
+            timeout_s = self.host_timeout_s
         session = partial(
             MysqlSession,
             for_writes=for_writes,
             accepts_read_only=accepts_read_only,
-            timeout_s=(len(hosts) > 1 and self.host_timeout_s) or CONNECT_TIMEOUT_S,
+            timeout_s=timeout_s,
         )
         return first_session(
             (partial(session, host, self._database, self.table) for host in hosts), self.skipped

@@ -75,7 +75,9 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             return shown == wanted and all(has_reloaded) and len(has_reloaded) >= standbys
 
         problem = f"the primary has not applied k={quorum_of(wanted)}"
-        wait_until(holds, problem + " with all remaining standbys connected" * bool(standbys))
+        if standbys:
+            problem += " with all remaining standbys connected"
+        wait_until(holds, problem)
 
     def create_table(self, server_urls: Iterable[str]) -> None:
         """Create the test table, with a comment that lists these servers for the load generator.

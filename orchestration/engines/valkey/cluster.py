@@ -336,7 +336,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         return _succeeded(info, "wait") + _succeeded(info, "waitaof")
 
     def replicas(self) -> list[Replica]:
-        """Only a replica knows its priority, so only those in ``follower_urls`` are checked."""
+        # Only a replica knows its priority, so only those in ``follower_urls`` are checked.
         unfit = set()
         for url in self.follower_urls:
             if self._info(url).get("slave_priority") == "0":

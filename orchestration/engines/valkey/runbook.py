@@ -26,7 +26,7 @@ def parameters(policy: Policy) -> dict[str, str]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    """Only the runs' addresses are known, so the change is never taken to be in force."""
+    # Only the runs' addresses are known, so the change is never taken to be in force.
     name = _wait_name(policy)
     unblock = Step(
         "Until the replicas are back, have the application send this instead, and accept any "
@@ -71,7 +71,7 @@ def _result_noun(policy: Policy) -> str:
 
 
 def _all_replicas(policy: Policy) -> int:
-    """Even one that the sweep excluded can acknowledge a write."""
+    # Even a replica that the sweep excluded can acknowledge a write.
     return policy.followers + len(policy.left_out)
 
 
