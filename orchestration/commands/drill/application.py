@@ -118,6 +118,8 @@ class Application:
                     tasks_since_ns = min(line.end_ns, first.end_ns + LONGEST_SETUP_NS)
                 if not line.is_setup:
                     task_requests += 1
+            elif first and has_worked and line.since_ns and not task_requests:  # a slow login
+                tasks_since_ns = min(line.end_ns, first.end_ns + LONGEST_SETUP_NS)
             has_stopped = isinstance(line, Waiting) and line.running_users == 0
             needed_ns = BASELINE_NS if task_requests >= BASELINE_REQUESTS else LONGEST_BASELINE_NS
             is_due = first is not None and line.end_ns - tasks_since_ns >= self._ramp_ns + needed_ns

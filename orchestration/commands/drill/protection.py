@@ -46,8 +46,11 @@ def quorums(
 
 
 def _quorum(setting: Setting, manifest: DrillManifest) -> int | None:
+    if setting.replication == "asynchronous":
+        return 0
     # The server has just acknowledged a write, so it cannot have waited for a missing follower.
+    # If the client chooses k, such a write would have failed, so the count is merely out of date.
     has_lost_followers = setting.revealed.followers == 0 and bool(manifest.revealed.followers)
-    if setting.replication == "asynchronous" or has_lost_followers:
+    if has_lost_followers and not client_setting(manifest):
         return 0
     return setting.revealed.quorum

@@ -66,7 +66,7 @@ class Watch:
             raise self.app.unused_database_error()
         if not is_in_time:
             raise ApplicationError(
-                f"The application answered no request of the locustfile. {self.app.last_lines()}"
+                f"The application answered too few requests in time. {self.app.last_lines()}"
             )
         self._check_writes_work()
 

@@ -164,3 +164,11 @@ def test_loss_of_unknown_span_is_at_least_a_millisecond(tmp_path):
     judge(summary, run.manifest.plan)
     (test,) = summary.requirements
     assert (test.value, test.at_most, test.result) == (1, None, "unknown")
+
+
+def test_k_that_the_client_chooses_does_not_drop_with_the_followers(tmp_path):
+    simulation = Simulation([Incident()])
+    run = simulation.save(tmp_path, revealed={"quorum": 1, "followers": 2}, client_setting="w=2")
+    server, revealed = simulation.truths[0].new_server, Revealed(quorum=1, followers=0)
+    run.add(Setting(at_ns=ns(7), server=server, durability="", replication=None, revealed=revealed))
+    assert summarise(run).outages[0].k_after == 1
