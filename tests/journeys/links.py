@@ -1,6 +1,7 @@
 """Slow replication links that can fail. They share no code with Quorumeter's relay."""
 
 import queue
+import re
 import socket
 import threading
 import time
@@ -24,8 +25,8 @@ class Links:
     def to(self, target_port, port=0, marker=b""):
         """Returns a port that leads to `target_port`.
 
-        Where clients and replicas share the port, `marker` is what only a replica's first message
-        contains. Other connections are neither delayed nor cut.
+        Where clients and replicas share the port, `marker` is a pattern that only a replica's first
+        message matches. Other connections are neither delayed nor cut.
         """
         listener = socket.create_server((HOST, port))
         self._listeners.append(listener)
@@ -61,7 +62,7 @@ class Links:
 
     def _serve(self, client, target_port, marker):
         with suppress(OSError), client, socket.create_connection((HOST, target_port)) as server:
-            if marker and marker not in client.recv(2**16, socket.MSG_PEEK):
+            if marker and not re.search(marker, client.recv(2**16, socket.MSG_PEEK)):
                 replies = _in_background(_copy, server, client)
                 _copy(client, server)
                 replies.join()

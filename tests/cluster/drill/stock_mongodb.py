@@ -48,7 +48,8 @@ class Members:
                 return secondaries == copies - 1 and config["commitmentStatus"]
             return False
 
-        wait_for(is_replicated, "replication")
+        # On a busy machine, recovery and rollback after a crash take minutes.
+        wait_for(is_replicated, "replication", timeout_s=280)
 
     def boot(self, port):
         (folder := self._folder / str(port)).mkdir(exist_ok=True)

@@ -14,7 +14,8 @@ from tests.journeys.links import HOST, Links
 from tests.journeys.witness import write_once
 from tests.orchestration.engines.runbooks.clients import acknowledgments, verify_redis
 
-REPLICA_GREETING = b"*1\r\n$4\r\nPING"
+# A Sentinel also sends PING, but after its name.
+REPLICA_GREETING = rb"^\*1\r\n\$4\r\nPING"
 OPTIONS = {"socket_timeout": 30, "retry": Retry(NoBackoff(), 0)}
 
 
