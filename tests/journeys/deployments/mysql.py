@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import time
 from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
 from typing import ClassVar
 
 import pymysql
@@ -200,6 +201,6 @@ class Mysql:
 def running(folder, require_server, require_program):
     require_program(*HAPROXY)
     with ExitStack() as stack:
-        deployment = Mysql(require_server("mysql"), folder, stack)
+        deployment = Mysql(Path(require_server("mysql")), folder, stack)
         deployment.meet_prerequisites()
         yield deployment
