@@ -75,8 +75,8 @@ def runbook(policy: Policy) -> Runbook:
                 "sql",
             ),
             Step(
-                f"On the {source}, run this once the replicas have caught up, also after a "
-                "timeout. Under steady load, commits may not resume waiting by themselves.",
+                f"On the {source}, run this once the replicas have caught up, so that commits wait "
+                "again. It also works after a timeout.",
                 f"SET GLOBAL {dialect.switch} = OFF;\nSET GLOBAL {dialect.switch} = ON;",
                 "sql",
             ),
