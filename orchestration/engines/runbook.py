@@ -45,6 +45,7 @@ class Policy:
         is_by_priority: whether that was measured waiting for particular followers, not the fastest.
         url: the address of its newest drill, or else of its sweep; empty if neither exists.
         readings: what it revealed at the start of each run and after each outage, oldest first.
+        initial_readings: only those from the start of a run, when no failover was in progress.
     """
 
     engine: Engine
@@ -60,6 +61,7 @@ class Policy:
     is_by_priority: bool = False
     url: str = ""
     readings: tuple[Revealed, ...] = ()
+    initial_readings: tuple[Revealed, ...] = ()
 
     @property
     def now(self) -> Revealed:

@@ -12,9 +12,11 @@ from orchestration.commands.advise.evidence import (
     PAUSE,
     Ending,
     Observation,
+    figure_of,
     of_quantity,
 )
 from orchestration.commands.advise.existing import quorum_in_words
+from orchestration.commands.advise.requirements import figure_in_words
 from orchestration.commands.advise.summary import ExistingCluster
 from orchestration.report.document import Table, words
 from orchestration.report.markup import code, literal
@@ -94,13 +96,19 @@ def downtimes(cluster: ExistingCluster, k: int | None) -> Iterator[str]:
     for (known_k, trigger), group in _by_quorum_and_trigger(shown, k).items():
         if outages := of_quantity(group, DOWNTIME):
             text = f"{_circumstances(known_k, trigger)}, the database was down for "
-            text += database_downtime(outages)
+            text += _database_downtime(outages)
             if application := of_quantity(group, APP_DOWNTIME):
                 text += f", and the application for {_duration(application)}"
             yield f"{text}."
 
 
-def database_downtime(outages: Sequence[Observation]) -> str:
+def longest_downtime(outages: Sequence[Observation]) -> str:
+    """Return the figure that ``--require downtime`` tests."""
+    figure = figure_of(outages, DOWNTIME)
+    return figure_in_words(DOWNTIME, figure) if figure else ABSENT
+
+
+def _database_downtime(outages: Sequence[Observation]) -> str:
     """Return "21.3 to 25.0 s", or "21.3 s in a failover and 10.1 s without a failover"."""
     if {seen.ending for seen in outages} == {Ending.FAILOVER}:
         return _duration(outages)
@@ -133,7 +141,7 @@ def table(cluster: ExistingCluster, heading: str) -> Table:
                 "trigger": code(trigger) if trigger else "by hand",
                 "setting": code(drill.client_setting) if drill.client_setting else setting,
                 "failovers": str(sum(seen.failovers for seen in group)),
-                "database downtime": database_downtime(of_quantity(group, DOWNTIME, PAUSE)),
+                "database downtime": _database_downtime(of_quantity(group, DOWNTIME, PAUSE)),
                 "application downtime": _duration(application) if application else ABSENT,
                 "data loss": _lost_writes(group),
                 "folder": literal(drill.run),

@@ -43,6 +43,7 @@ def existing_cluster(subject: Subject) -> ExistingCluster | None:
         drill_command=ANY_DRILL,
         url=origin_of(writer).url if writer else "",
         readings=readings,
+        initial_readings=[origin.readings[0] for origin in history],
         observations=[seen for drill in subject.drills for seen in observing.of_drill(drill)],
     )
 
@@ -84,7 +85,7 @@ def _outcome(drill: Drill, summary: DrillSummary, k: int | None) -> DrillOutcome
 
 def drill_command(subject: Subject, url: str) -> str:
     """Return a drill of this address, with the options of the last drill or else of the sweep."""
-    options: dict[str, object] = {}
+    options: dict[str, object] = {"--expect": "failover"}
     failovers = [drill for drill in subject.drills if drill.summary.failovers]
     if subject.drills:
         manifest = (failovers or subject.drills)[-1].manifest
@@ -92,7 +93,7 @@ def drill_command(subject: Subject, url: str) -> str:
         trigger = manifest.plan.trigger
         if failovers and trigger and not has_password(trigger):
             # Only a second failover shows whether the setting survives the first.
-            options = {"--trigger": trigger, "--times": 2, "--expect": "failover"}
+            options = {"--trigger": trigger, "--times": 2, **options}
             names.append("--settle")
     elif subject.sweep:
         command, workload = subject.sweep.manifest.command, subject.sweep.manifest.custom

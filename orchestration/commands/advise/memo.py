@@ -45,7 +45,7 @@ UNKNOWN_COST = "The added latency is not known. It requires a reliable sweep of 
 
 def results(advice: Advice) -> Iterator[Result]:
     """Yield the lines of the first screen. Drills are shown even if no k can be recommended."""
-    by_engine = {option.engine: _lines(option, advice) for option in advice.recommended_options}
+    by_engine = {option.engine: _lines(option, advice) for option in advice.described_options}
     for engine, cluster in advice.existing.items():
         if engine not in by_engine and cluster.drills:
             by_engine[engine] = {
@@ -147,11 +147,7 @@ def _downtime(option: Option, policy: Policy) -> Iterator[str]:
 
 
 def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Section]]:
-    """Return the sections that a page shows, and those that it folds.
-
-    A setting that is not recommended has been applied for a drill, so it can only be checked or
-    undone.
-    """
+    """Return the sections that a page shows, and those that it folds."""
     policy = policy_of(option, advice)
     runbook = runbook_of(policy)
     prefix = f"{option.engine}: " if advice.has_several_engines else ""
@@ -164,8 +160,6 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         passages = [Passage(step.text, step.code, step.language) for step in parts]
         return Section(heading=prefix + heading, passages=passages, **flags)
 
-    if option not in advice.recommended_options:
-        return [steps("Verify", runbook.verification), steps("Undo", runbook.rollback)], []
     shown = [
         steps("Change", runbook.configuration),
         steps("Verify", runbook.verification),

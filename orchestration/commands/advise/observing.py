@@ -174,8 +174,11 @@ def _of_outages(drill: Drill, part: DrillSummary, *, has_one_k: bool) -> Iterato
     if not part.unattributed and any(outage.lost_span_s for outage in part.outages):
         yield observe(LOST_SPAN, interval_of(LOST_SPAN, part), is_conclusive=has_failover)
     is_failover_test = has_failover or part.expect != "no-failover"
+    longest = max(part.outages, key=lambda outage: outage.downtime_s, default=None)
     for outage in part.outages:
-        ending, interval = _ending_of(outage), interval_of(DOWNTIME, part_of(part, [outage]))
+        # A drill knows only the longest delay of each kind, which bounds its longest downtime.
+        alone = replace(part_of(part, [outage]), delays=part.delays if outage is longest else [])
+        ending, interval = _ending_of(outage), interval_of(DOWNTIME, alone)
         if ending is Ending.SPLIT_BRAIN:
             interval = Interval(interval.least)
         quantity = DOWNTIME if is_failover_test or not outage.is_over else PAUSE

@@ -38,6 +38,7 @@ def policy_of(option: Option, advice: Advice) -> Policy:
         is_by_priority=cluster is not None and cluster.is_by_priority,
         url=cluster.url if cluster else "",
         readings=(*cluster.readings,) if cluster else (),
+        initial_readings=(*cluster.initial_readings,) if cluster else (),
     )
 
 
@@ -72,6 +73,7 @@ def last_seen_setting(engine: str, cluster: ExistingCluster) -> str:
         ack=next(iter(configured.acks)),
         is_existing=True,
         readings=(*cluster.readings,),
+        initial_readings=(*cluster.initial_readings,),
     )
     return runbook_of(policy).now
 

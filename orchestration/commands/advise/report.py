@@ -40,8 +40,7 @@ if TYPE_CHECKING:
 
 def document(advice: Advice, footnote: str) -> Document:
     status, headline, _ = decide(advice)
-    described = advice.recommended_options or advice.refuted_options[:1]
-    memos = [memo.sections(option, advice) for option in described]
+    memos = [memo.sections(option, advice) for option in advice.described_options]
     evidence, *further = tables(advice)
     runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
     return Document(

@@ -64,9 +64,7 @@ QUANTITY_UNITS: Final[Mapping[str, QuantityUnits]] = {
 MIN_CHAOS_FAILOVERS: Final = 9
 LOST_IN_DRILL: Final = "a drill lost acknowledged writes"
 K0_RISK: Final = "any failover can lose data, depending on replication lag"
-BELOW_MAJORITY: Final = (
-    "less than a majority, which is the engine's default; an election can roll such writes back"
-)
+BELOW_MAJORITY: Final = "less than a majority, so an election can roll such writes back"
 _ANSWERS: Final = {"passed": MET, "breached": MISSED, "unknown": UNKNOWN}
 
 

@@ -86,7 +86,7 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         is_by_priority: whether the sweep waited for particular followers, not for the fastest.
         drills: all of its drills, including those with an unknown k, like their ``observations``.
-        url: as in `Policy`, like ``readings``.
+        url: as in `Policy`, like ``readings`` and ``initial_readings``.
     """
 
     manager: str
@@ -95,6 +95,7 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
     drill_command: str
     url: str
     readings: list[Revealed]
+    initial_readings: list[Revealed]
     observations: list[Observation]
 
     @property
@@ -225,6 +226,11 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
             for option in self.options
             if any(seen.is_loss and seen.known_k for seen in option.drilled)
         ]
+
+    @property
+    def described_options(self) -> list[Option]:
+        """A refuted k has been applied for a drill, and may still help against other faults."""
+        return self.recommended_options or self.refuted_options[:1]
 
     @property
     def rate_needed(self) -> float | None:

@@ -114,7 +114,7 @@ def _evidence(advice: Advice) -> Table:
     columns = [
         added_column(f"ms added to\n{literal(metric_of(advice))}", costs),
         Column("writes lost\nin drills", [*map(_lost_in_drills, options)]),
-        Column("database\ndowntime", [*map(drills.database_downtime, downtimes)], rank=2),
+        Column("longest\ndowntime", [*map(drills.longest_downtime, downtimes)], rank=2),
     ]
     caption = MARGIN if any(cost.added and cost.added.interval for cost in costs) else ""
     if any(option.outcome for option in options):

@@ -188,7 +188,8 @@ def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer,
     )
     words = shlex.split(command)
     assert words[2:5] == [url, "-f", str(locustfile)]
-    assert words[-4:] == ["--locust-options", "--exclude-tags payment", "--users", "8"]
+    assert words[-6:-4] == ["--locust-options", "--exclude-tags payment"]
+    assert words[-4:] == ["--expect", "failover", "--users", "8"]
     assert run([*words[1:], "--dry-run"]) == 0
 
 
