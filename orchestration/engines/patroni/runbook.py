@@ -52,7 +52,7 @@ def runbook(policy: Policy) -> Runbook:
     )
     return Runbook(
         title=change.title,
-        now=change.describe_now(),
+        now=_now(change),
         configuration=() if change.is_in_force else (_save(policy), _apply(change)),
         verification=tuple(_verification(change)),
         rollback=(_restore(change),) if change.has_undo else (),
@@ -88,9 +88,22 @@ def runbook(policy: Policy) -> Runbook:
 
 
 def _settled_readings(policy: Policy) -> list[Reading]:
-    """Patroni lowers k while standbys are missing, so such a reading is not its configuration."""
-    complete = [seen for seen in policy.readings if (seen.followers or 0) >= policy.followers]
-    return [Reading.of(revealed) for revealed in complete or policy.readings]
+    """Return the readings that show Patroni's configuration.
+
+    It lowers k while a standby is missing, and lists one that has rejoined only in a later cycle.
+    """
+    initial = policy.initial_readings or policy.readings
+    complete = [seen for seen in initial if (seen.followers or 0) >= policy.followers]
+    return [Reading.of(revealed) for revealed in complete or initial]
+
+
+def _now(change: Change) -> str:
+    """Use the very last reading, because each failover changes the names."""
+    last = Reading.of(change.policy.now)
+    text = Change(change.policy, [last]).describe_now()
+    if change.now.k is None or change.now.k == last.k:
+        return text
+    return f"{text} That may be temporary: k was {change.now.k} before a member failed."
 
 
 def _is_quorum_mode(change: Change) -> bool:

@@ -34,6 +34,14 @@ def test_k_that_patroni_lowered_is_not_taken_for_its_configuration():
     runbook = runbook_for(reading("db2", "db2"), reading(""), followers=1)
     assert runbook.title.startswith("Keep")
     assert runbook.configuration == runbook.rollback == ()
+    assert "wait for no standby" in runbook.now
+    assert "k was 1" in runbook.now
+
+
+def test_standby_that_has_just_rejoined_is_not_taken_for_a_tagged_one():
+    start, end = reading("ANY 1 (db2, db3)", "db2", "db3"), reading("ANY 1 (db3)", "db1", "db3")
+    runbook = runbook_for(start, end, initial_readings=(start,))
+    assert (runbook.cautions, runbook.after_failover) == ((), "")
 
 
 def test_standby_outside_the_quorum_is_not_a_spare():
