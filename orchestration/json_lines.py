@@ -153,7 +153,7 @@ class Channel(Generic[MessageT]):
                 raise ChannelClosedError(str(error)) from error
             if data is None:
                 raise TimeoutError
-            if not data:
+            if data == b"":  # the end of the stream
                 raise ChannelClosedError("the connection was closed")
             self._decoder.feed(data)
         return self._decoder.pop()

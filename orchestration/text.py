@@ -77,10 +77,15 @@ def seconds(value: float) -> str:
     return f"{fixed(value, 2 if value < 10 else 1)} s"  # noqa: PLR2004 - see the examples
 
 
+def span(ends: Iterable[str]) -> str:
+    """Return "3 to 5", or just "5" if both ends read the same."""
+    return " to ".join(dict.fromkeys(ends))
+
+
 def seconds_span(times_s: Sequence[float]) -> str:
     """Return "21.3 to 25.0 s", or "21.3 s"."""
     ends = (seconds(end).removesuffix(" s") for end in (min(times_s), max(times_s)))
-    return f"{' to '.join(dict.fromkeys(ends))} s"
+    return f"{span(ends)} s"
 
 
 def exact(value: float) -> str:

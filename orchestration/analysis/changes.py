@@ -102,12 +102,12 @@ def percent_of(log_ratio: float) -> float:
 
 
 def _welch_half_width(old: np.ndarray, new: np.ndarray) -> float:
-    errors = [float(logs.var(ddof=1)) / logs.size for logs in (old, new)]
-    total = sum(errors)
+    squared_errors = [float(logs.var(ddof=1)) / logs.size for logs in (old, new)]
+    total = sum(squared_errors)
     if total == 0:
         return 0.0
     # Use fractions of the total, because the squares of tiny variances underflow to 0.
-    shares = [error / total for error in errors]
+    shares = [squared / total for squared in squared_errors]
     freedom = 1 / sum(s * s / (logs.size - 1) for s, logs in zip(shares, (old, new), strict=True))
     return half_width(math.sqrt(total), freedom)
 

@@ -209,7 +209,7 @@ def _rung_to_try(
     next_rung = max(search.lowest, min(search.highest, next_rung))
     if next_rung not in {rung, above}:
         return next_rung
-    return None if above is None or _is_settled(search, attempts, above) else above
+    return None if above is None or _needs_no_more_trials(search, attempts, above) else above
 
 
 def _answer(search: Search, attempts: Sequence[Attempt], rung: int) -> Answer | None:
@@ -225,8 +225,8 @@ def _answer(search: Search, attempts: Sequence[Attempt], rung: int) -> Answer | 
     return Counter(answers).most_common(1)[0][0] if answers else None
 
 
-def _is_settled(search: Search, attempts: Sequence[Attempt], rung: int) -> bool:
-    """Whether enough trials agree that a rung is not met."""
+def _needs_no_more_trials(search: Search, attempts: Sequence[Attempt], rung: int) -> bool:
+    """Whether to give up a rung that is not met: its trials agree, or they are void."""
     agreeing = max(Counter(_answers(attempts, rung, "search")).values(), default=0)
     is_void = _answer(search, attempts, rung) == "void"
     has_failed = _has_failed_confirmation(search, _answers(attempts, rung, "confirm"))

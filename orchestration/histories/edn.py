@@ -120,17 +120,25 @@ def _scalar(word: str) -> str:
 
 
 def _between(text: str) -> str:
-    """Translate the text between two numbers or strings."""
+    """Translate the EDN between two numbers or strings to JSON.
+
+    Every collection becomes an array, and a map's array begins with `MAP`.
+    """
     parts = []
     comma = ","
     for word in _BETWEEN.findall(text):
         if word in ")]}":
             parts.append("]")
+            comma = ","
+        elif word == "{":
+            parts.append(f'{comma}["{MAP}"')
+            comma = ","
         elif word[-1] in "([{":
-            parts.append(f'{comma}["{MAP}"' if word == "{" else f"{comma}[")
+            parts.append(f"{comma}[")
+            comma = ""  # before the first element
         else:
             parts.append(comma + _scalar(word))
-        comma = "" if parts[-1][-1] == "[" else ","
+            comma = ","
     return "".join([*parts, comma])
 
 

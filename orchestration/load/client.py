@@ -353,7 +353,7 @@ class Client(ABC):
         while True:
             left_ns = wake_ns - (at_ns := now_ns())
             if at_ns >= others.next_turn_ns:
-                self._take_turn()
+                self._let_others_run()
             elif left_ns <= 0:
                 break
             elif left_ns < MAX_UNREAD_NS and self.has_arrival_times and not self._urgent_steps:
@@ -371,14 +371,14 @@ class Client(ABC):
 
     def wait_for_answers(self, until_ns: int) -> None:
         """Returns once a request has ended, or at `until_ns`."""
-        others = self._others
-        while not self.finished and (left_ns := until_ns - (at_ns := now_ns())) > 0:
-            if at_ns >= others.next_turn_ns:
-                self._take_turn()
+        other_greenlets = self._others
+        while not self.finished and (at_ns := now_ns()) < until_ns:
+            if at_ns >= other_greenlets.next_turn_ns:
+                self._let_others_run()
             else:
-                self._wait(min(left_ns, others.next_turn_ns - at_ns))
+                self._wait(min(until_ns, other_greenlets.next_turn_ns) - at_ns)
 
-    def _take_turn(self) -> None:
+    def _let_others_run(self) -> None:
         """Runs the other greenlets; subclasses also do what is not urgent."""
         self._others.run()
 

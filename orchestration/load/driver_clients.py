@@ -77,10 +77,10 @@ class GreenletClient(Client):
         tasks.put(task)
         self._others.turn_ns = DRIVER_TURN_NS
 
-    def _take_turn(self) -> None:
+    def _let_others_run(self) -> None:
         has_busy_workers = len(self._idle) < len(self._workers)
         self._others.turn_ns = DRIVER_TURN_NS if has_busy_workers else TURN_NS
-        super()._take_turn()
+        super()._let_others_run()
 
     def _work(self, tasks: SimpleQueue[Callable[[], None]]) -> None:
         while not self._is_closed:  # a library can swallow the kill, as seen with PyMongo
@@ -256,9 +256,9 @@ class PollingClient(GreenletClient):
         if self._waiting:
             self._send_waiting()
 
-    def _take_turn(self) -> None:
+    def _let_others_run(self) -> None:
         """Runs the other greenlets, and ends requests that have timed out."""
-        super()._take_turn()
+        super()._let_others_run()
         late_ns = now_ns() - self._timeout_ns
         for fd in [fd for fd, sent in self._polled.items() if sent[-1] <= late_ns]:
             exchange, _, driver, connection, _ = self._polled.pop(fd)

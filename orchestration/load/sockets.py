@@ -309,9 +309,9 @@ class SocketClient(Client):
         else:
             self._drop(connection)
 
-    def _take_turn(self) -> None:
+    def _let_others_run(self) -> None:
         """Runs the other greenlets, and ends requests that have timed out."""
-        super()._take_turn()
+        super()._let_others_run()
         at_ns = now_ns()
         if at_ns < self._next_check_ns:
             return

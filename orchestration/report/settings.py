@@ -12,7 +12,7 @@ import msgspec
 from orchestration.analysis.links import Link
 from orchestration.load.contract.plan import LoadSettings
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import exact, ms
+from orchestration.text import exact, ms, span
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -115,7 +115,7 @@ def value_text(name: str, value: Any) -> str:
     if name == "seed":
         return str(value)  # without separators, so that it can be pasted after --seed
     parts = [_scalar(part) for part in (value if isinstance(value, list | tuple) else [value])]
-    text = " to ".join(dict.fromkeys(parts)) if name in RANGES else ", ".join(parts)
+    text = span(parts) if name in RANGES else ", ".join(parts)
     return f"{text} {LABELS.get(name, ('', ''))[1]}".rstrip()
 
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 import msgspec
 
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import fixed, latency_decimals, plural
+from orchestration.text import fixed, latency_decimals, plural, span
 
 T = TypeVar("T")
 Value: TypeAlias = int | float | str | tuple[float, float]
@@ -245,4 +245,4 @@ class _ValueFormatter(Formatter):
 
 
 def _span(ends: Iterable[str]) -> str:
-    return " to ".join(dict.fromkeys(ends))
+    return span(ends)

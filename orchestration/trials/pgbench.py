@@ -90,7 +90,7 @@ class Script(NamedTuple):
     def is_built_in(self) -> bool:
         return not Path(self.source).is_absolute()
 
-    def option(self, copy: Path) -> str:
+    def prepare_option(self, copy: Path) -> str:
         source = self.source if self.is_built_in else utf8_file(Path(self.source), copy)
         # The weight is always added, or pgbench would take an @ in the path for its beginning.
         return f"--{'builtin' if self.is_built_in else 'file'}={source}@{self.weight}"
@@ -176,12 +176,12 @@ class Pgbench:
         defaults = {"PGAPPNAME": "quorumeter", "PGCONNECT_TIMEOUT": "5"}
         password: Mapping[str, str] = {"PGPASSWORD": self.secret} if self.secret else {}
         environment = {**defaults, **os.environ, **password, "PG_COLOR": "never"}
-        command = [str(self.program)] + [
-            word
-            if isinstance(word, str)
-            else word.option(output.with_name(COPY_NAME.format(index)))
-            for index, word in enumerate(arguments)
-        ]
+        command = [str(self.program)]
+        for index, word in enumerate(arguments):
+            if isinstance(word, str):
+                command.append(word)
+            else:  # a script in another encoding is first copied as UTF-8
+                command.append(word.prepare_option(output.with_name(COPY_NAME.format(index))))
         process = processes.spawn(command, environment, output, cores, folder=Path.cwd())
         try:
             yield process

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from orchestration.analysis.guarantees import guarantees
-from orchestration.analysis.stats import effect_of
+from orchestration.analysis.stats import Estimate, effect_of
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise import drills, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
@@ -83,27 +83,40 @@ def _limits(option: Option, advice: Advice) -> Iterator[str]:
 
 def _cost(option: Option, advice: Advice) -> Iterator[str]:
     same = option_with_same_cost(option, advice)
-    added, total_ms, _ = main_cost(same or option, advice)
-    if same and same.estimated and added:
-        yield f"Median {ms(added.value, sign=True)} per commit, estimated from live traffic."
-    elif same and same.latency and same.latency.cost_ms and added and is_cost_known(option, advice):
-        request = advice.requests.get(option.engine)
-        text = code(shortened(request)) if request else "Median latency"
-        text += f" {ms(added.value, sign=True)}"
-        if total_ms:
-            text += f" ({ms(total_ms)} in total)"
-        text += " in the sweep"
+    if same and is_cost_known(option, advice):
+        text = _added_latency(same, advice)
         setting = recorded_engine(option.engine).client_setting(same.k, same.ack)
         if setting and is_measured_differently(option, advice):
-            text += f" of {code(setting)}"
-        if base := same.latency.cost_ms.against:
-            text += f" compared with k={base}"
+            text += f" with {code(setting)}"
         yield f"{text}." if same is option else f"{text}, as at k={same.k}."
     else:
         yield UNKNOWN_COST
     if same and same.latency and (change := same.latency.throughput):
-        unclear = {"none": "is unchanged", "noisy": "is too noisy to compare"}
-        yield f"Throughput {unclear.get(effect_of(change.ci95), percent_change(change)[0])}."
+        percent = percent_change(change)[0]
+        unclear = {
+            "none": "is unchanged",
+            "noisy": "is too noisy to compare",
+            "untested": f"{percent} in a single trial",
+        }
+        yield f"Throughput {unclear.get(effect_of(change.ci95), percent)}."
+
+
+def _added_latency(measured: Option, advice: Advice) -> str:
+    """Return a known cost, without a period."""
+    added, total_ms, _ = main_cost(measured, advice)
+    amount = ms(cast("Estimate", added).value, sign=True)
+    if measured.latency is None:
+        return f"Median {amount} per commit, estimated from live traffic"
+    text = f"Median latency {amount}"
+    if request := advice.requests.get(measured.engine):
+        text = f"{code(shortened(request))} {amount} on average"
+    if total_ms:
+        text += f" ({ms(total_ms)} in total)"
+    text += " in the sweep"
+    difference = measured.latency.cost_ms
+    if difference and difference.against > 0:
+        text += f" compared with k={difference.against}"
+    return text
 
 
 def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:

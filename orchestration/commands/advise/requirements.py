@@ -50,6 +50,7 @@ from orchestration.text import (
     fixed,
     latency_decimals,
     seconds_span,
+    span,
 )
 
 EXAMPLE: Final = f"p99<80ms and {LOSS_EVENTS}<0.1"
@@ -95,13 +96,13 @@ def figure_in_words(quantity: str, figure: Figure) -> str:
     if quantity in DOWNTIMES:
         text = seconds_span([end / MS_PER_S for end in ends])
     elif quantity in LATENCIES:
-        text = " to ".join(dict.fromkeys(fixed(end, latency_decimals(ends)) for end in ends))
+        text = span(fixed(end, latency_decimals(ends)) for end in ends)
         request = figure.observations[0].subject
         text += f" ms for {code(shortened(request))}" if request else " ms"
     elif quantity == RATE:
         text = f"{rate_in_words(least)}/s"
     elif quantity == LOSS_EVENTS:
-        text = " to ".join(dict.fromkeys(map(estimated, ends)))
+        text = span(map(estimated, ends))
     else:
         text = fixed(least, 0)
     return f"at least {text}" if math.isinf(most) else text

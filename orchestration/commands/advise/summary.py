@@ -157,6 +157,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_tested(self) -> bool:
+        """Whether any run, also a local one, has shown if this k loses data."""
         return self.figure(LOST) is not None
 
     @property

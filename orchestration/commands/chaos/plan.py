@@ -317,6 +317,7 @@ def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
                 f"{engine.name} needs a majority of its members to elect a new "
                 f"{engine.leader_noun}. Set --followers to 2 or more."
             )
+    most = min(most, plan.cluster.followers - plan.lagging)  # a lagging follower does not fail too
     if plan.most_taken > most:
         leader, follower = engine.leader_noun, engine.follower_noun
         remedies = {
@@ -341,12 +342,13 @@ def _available_faults(spec: ClusterSpec) -> list[Fault]:
 
 def _lagging(request: ChaosRequest, spec: ClusterSpec, quorums: Sequence[int]) -> int:
     engine, wanted = find(spec.engine), request.lagging or 0
-    most = spec.followers - quorums[-1] - (request.further or 0)
+    follower_failures = request.further or 0
+    most = spec.followers - max(quorums) - follower_failures
     if wanted and wanted > most:
         raise UsageError(
-            f"--lagging {wanted} is too high. At k={quorums[-1]}, at most "
+            f"--lagging {wanted} is too high. At k={max(quorums)}, at most "
             f"{count(max(most, 0), engine.follower_noun)} can lag, because writes wait for the "
-            "others. Lower --lagging or --k."
+            "others. Lower --lagging, --k or --follower-failures."
         )
     if not wanted or "isolate" in _available_faults(spec):
         return wanted

@@ -33,7 +33,7 @@ from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import MOST_VIOLATED, to_json
-from orchestration.text import ABSENT, count, exact, fixed, plural, series, share
+from orchestration.text import ABSENT, count, exact, fixed, plural, series, share, span
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -386,11 +386,11 @@ def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
         f"zones of the {followers}": zones,
         "engine settings": ", ".join(plan.cluster.assignments),
         f"lagging {followers}": str(plan.lagging),
-        "most nodes down at once": str(plan.most_taken + 1),
+        "most nodes down at once": str(plan.most_taken + 1),  # with the leader
         "faults": ", ".join(plan.faults),
         "promotion rule": plan.rule,
         "fault timing": "just after an acknowledgment" if plan.is_aimed else "random",
-        "link delays": " to ".join(dict.fromkeys(map(exact, plan.delay_ms))) + " ms",
+        "link delays": span(map(exact, plan.delay_ms)) + " ms",
         "operations per second": exact(plan.rate_per_s),
         "seed": str(plan.seed),
     }

@@ -133,14 +133,14 @@ def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:
 
 
 def undecided_limit(app: ApplicationResult) -> Caution:
-    """Say why the interval of an application that has recovered is so wide."""
-    widest = max(app.kinds, key=lambda kind: kind.downtime_at_most_s or 0.0)
-    if widest.relapses:
+    """Say why the upper bound on the downtime of a recovered application is so high."""
+    longest = max(app.kinds, key=lambda kind: kind.downtime_at_most_s or 0.0)
+    if longest.relapses:
         return Caution(
-            f"Some {code(widest.name)} requests still failed or hung while others succeeded.",
+            f"Some {code(longest.name)} requests still failed or hung while others succeeded.",
             "The upper end includes that time. Check the application's pool for dead connections.",
         )
-    return Caution(f"{code(widest.name)} was sent too rarely to decide the limit.", _MORE_REQUESTS)
+    return Caution(f"{code(longest.name)} was sent too rarely to decide the limit.", _MORE_REQUESTS)
 
 
 def _names(kinds: Sequence[RequestResult]) -> str:

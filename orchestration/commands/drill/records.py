@@ -256,12 +256,16 @@ def contains(ranges: Ranges, number: int) -> bool:
 def difference(ranges: Ranges, others: Ranges) -> Iterator[tuple[int, int]]:
     """Yield the ranges of the numbers that are not in ``others``."""
     for first, end in ranges:
-        index, number = bisect_right(others, first, key=itemgetter(1)), first
-        while number < end:
-            other_first, other_end = others[index] if index < len(others) else (end, end)
+        index = bisect_right(others, first, key=itemgetter(1))
+        number = first
+        while number < end and index < len(others):
+            other_first, other_end = others[index]
             if number < other_first:
                 yield number, min(end, other_first)
-            index, number = index + 1, other_end
+            number = other_end
+            index += 1
+        if number < end:
+            yield number, end
 
 
 def size(ranges: Ranges) -> int:

@@ -52,7 +52,7 @@ def in_plan_order(measurement: Measurement) -> None:
     if (pilot := measurement.pilot) and pilot.rate_per_s is None:
         with measurement.progress.running(len(plan(measurement.scenario))):
             warming = run_pilot(measurement, pilot)
-    scenario = measurement.scenario
+    scenario = measurement.scenario  # a pilot may have changed its rate and duration
     trials = plan(scenario)
     missing = [trial for trial in trials if trial not in measurement.done]
     in_use = {scenario.cluster_of(trial) for trial in missing}

@@ -114,7 +114,10 @@ def predicted_ms(view: View, rate_per_s: float) -> float | None:
         return None
     spacing_ms = MS_PER_S / rate_per_s if rate_per_s else None
     model = choose_wait(links, view.k, view.delay_model, spacing_ms=spacing_ms)
-    return None if isinstance(model, str) else round(model.percentiles_ms([50])[0], 2) or None
+    if isinstance(model, str):  # the reason why no model applies
+        return None
+    median_ms = round(model.percentiles_ms([50])[0], 2)
+    return median_ms if median_ms > 0 else None
 
 
 def _delays_text(delays: str) -> str:

@@ -98,7 +98,7 @@ class ClusterAdministration(Administration):
             for replica in self._cluster.compare(say).replicas
         )
 
-    def _has_led(self, node: NodeStatus) -> bool:
+    def _is_or_was_last_leader(self, node: NodeStatus) -> bool:
         """Whether a node is the leader, or was the last one before the leader failed."""
         return node.url == self._cluster.leader_url
 
@@ -106,7 +106,7 @@ class ClusterAdministration(Administration):
         rows = [
             (
                 node.name,
-                self._leader_noun if self._has_led(node) else self._follower_noun,
+                self._leader_noun if self._is_or_was_last_leader(node) else self._follower_noun,
                 node.url,
                 node.state.value,
                 *("" if number is None else str(number) for number in (node.position, node.lag)),
@@ -121,7 +121,7 @@ class ClusterAdministration(Administration):
             {
                 "node_id": node.name,
                 "url": node.url or None,
-                "role": "leader" if self._has_led(node) else "follower",
+                "role": "leader" if self._is_or_was_last_leader(node) else "follower",
                 "state": node.state.value,
                 "position": node.position,
                 "lag": node.lag,
@@ -208,7 +208,7 @@ class ClusterAdministration(Administration):
         return [
             node
             for node in status.nodes
-            if not self._has_led(node) and node.state not in _NOT_RESPONDING
+            if not self._is_or_was_last_leader(node) and node.state not in _NOT_RESPONDING
         ]
 
     def _explain(self, status: ClusterStatus, request: FailoverRequest) -> list[str]:
@@ -216,7 +216,7 @@ class ClusterAdministration(Administration):
             f"A safe failover requires a {self._follower_noun} that has every acknowledged write.",
             wording.reachable_followers(self._engine, *self._follower_counts(status)),
         ]
-        (old,) = filter(self._has_led, status.nodes)
+        (old,) = filter(self._is_or_was_last_leader, status.nodes)
         if _working_leader(status):
             lines.append(f"{old.name} will be killed, and restarted as a {self._follower_noun}.")
         elif old.state != NodeState.KILLED:

@@ -75,13 +75,13 @@ class Connector:
             user=server.user,
             password=password,
             ssl=self._context if is_required else None,
-            ssl_disabled=not is_required,
+            ssl_disabled=not is_required,  # PREFERRED turns it on again below
             auth_plugin_map=dict.fromkeys(_CLEARTEXT_PLUGINS, self._check_cleartext),
             autocommit=True,
             charset="utf8mb4",
             defer_connect=True,
             write_timeout=session.get("read_timeout"),  # this one limits the TLS handshake
-            **{"connect_timeout": CONNECT_TIMEOUT_S} | session,
+            **({"connect_timeout": CONNECT_TIMEOUT_S} | session),
         )
         if server.mode == TlsMode.PREFERRED:
             # In its own PREFERRED mode, PyMySQL reads the system's certificates for each login.

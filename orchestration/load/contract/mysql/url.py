@@ -227,9 +227,12 @@ def parse_url(url: str) -> Options:
         raise ValueError("The URL is not valid. Use the form mysql://USER@HOST:PORT")
     # Not `parse_qsl`: a plus sign in a path or a user name stands for itself.
     pairs = (pair.partition("=") for pair in (match["query"] or "").split("&") if pair)
-    options = parse_options(((unquote(name), unquote(text)) for name, _, text in pairs), match[1])
+    options = parse_options(
+        ((unquote(name), unquote(text)) for name, _, text in pairs), match["scheme"]
+    )
     for name, value in options.others:
         if is_about_tls(name):
+            # Without a value, the name may be a piece of a password.
             shown = f"The URL parameter {name}" if value else "A URL parameter without a value"
             raise ValueError(
                 f"{shown} is not supported. Configure TLS with ssl-mode, and with PEM files in "
