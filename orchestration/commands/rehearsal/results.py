@@ -150,8 +150,8 @@ def _diagnose(result: FaultResult, connections: Connections) -> Diagnosis | None
         return "exited"
     if connections.stranded:  # even after a recovery, since the pool may yet hand them out
         return "stayed-on-dead-host" if result.fault == "dead-host" else "stayed-read-only"
-    if result.has_failed:
-        return "no-reconnect" if result.fault in FAILOVERS and not connections.new else "other"
     if connections.lingering:
         return "left-late"
+    if result.has_failed:
+        return "no-reconnect" if result.fault in FAILOVERS and not connections.new else "other"
     return "reads-stopped" if result.reads == "stopped" else None

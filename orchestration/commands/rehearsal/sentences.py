@@ -62,8 +62,19 @@ def application_downtime(result: FaultResult) -> str:
         return f"inconclusive{_READS[result.reads]}"
     if result.outcome == "not-recovered":
         return f"did not recover: {_remaining_trouble(app)}"
-    downtime = "none" if app.downtime_at_most_s == 0 else application_sentences.downtime(app)
-    return downtime + _READS[result.reads]
+    return _duration(app) + _READS[result.reads]
+
+
+def _duration(app: ApplicationResult) -> str:
+    """A frequent request shows its gap exactly, while a cold start lowers the interval's end."""
+    most_s = app.downtime_at_most_s
+    if most_s == 0:
+        return "none"
+    if most_s is None or not app.downtime_s or not app.kinds[0].is_frequent:
+        return application_sentences.downtime(app)
+    if most_s - app.downtime_s > application_sentences.NOTICEABLE_S:
+        return f"{seconds(app.downtime_s)} (at most {seconds(most_s)})"
+    return seconds(app.downtime_s)
 
 
 def _remaining_trouble(app: ApplicationResult) -> str:

@@ -78,6 +78,7 @@ def save(folder, behaviors, require=""):
         (Behavior(), ("recovered", None, 0), "recovered from 1 of 1"),
         (Behavior(stranded=1), ("recovered", "stayed-read-only", 0), "but 1 connection stayed"),
         (Behavior(15, lingering=2), ("recovered", "left-late", 0), "for more than 8 s"),
+        (Behavior(FOREVER_S, lingering=2), ("not-recovered", "left-late", 99), "error 25006"),
         (STUCK, ("not-recovered", "stayed-read-only", 99), "error 25006"),
         (Behavior(FOREVER_S, new=0), ("not-recovered", "no-reconnect", 99), "opened no connection"),
         (Behavior(FOREVER_S), ("not-recovered", "other", 99), "faults/read-only/app.log"),
