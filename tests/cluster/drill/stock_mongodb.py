@@ -55,6 +55,7 @@ class Members:
         (folder := self._folder / str(port)).mkdir(exist_ok=True)
         options = ["--replSet=rs0", f"--bind_ip={HOST}", f"--port={port}", f"--dbpath={folder}"]
         options += ["--nounixsocket", "--wiredTigerCacheSizeGB=0.25", "--oplogSize=1024"]
+        options.append("--setParameter=diagnosticDataCollectionEnabled=false")  # saves CPU time
         with (self._folder / f"{port}.log").open("a") as log:
             self._processes[port] = subprocess.Popen([self._program, *options], stdout=log)
 

@@ -8,7 +8,7 @@ import pymongo
 import pytest
 
 from tests.cluster.drill.stock_mongodb import Members
-from tests.journeys.links import Links
+from tests.journeys.links import HOST, Links
 from tests.journeys.witness import write_once
 from tests.orchestration.engines.runbooks.clients import verify_mongodb
 
@@ -18,7 +18,9 @@ class ReplicaSet:
         self._members, self._links = members, links
         self._options = "w=1"
         self.url = f"{members.url}&{self._options}"
-        self.sweep_options = ("--attach", self.url, "--ack", "majority")
+        # On a busy machine, the forwarders in front of the members would distort the sweep.
+        primary = f"mongodb://{HOST}:{members.primary()}/?{self._options}"
+        self.sweep_options = ("--attach", primary, "--ack", "majority")
         self.variables = {}
         always = {"Headline": r"^Use `w=majority` \(k=1\)", "New risk": "waits 5 s and fails"}
         self.before = always | {"Now": "address has `w=1`.* cannot see the application"}
