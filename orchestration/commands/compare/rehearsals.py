@@ -106,6 +106,8 @@ def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
         return "unknown"
     if _is_slower(new, base, margin) or (base.reads, new.reads) == ("continued", "unknown"):
         return "unclear"
+    if base.outcome == "recovered" and _keeps_old_server(new) and not _keeps_old_server(base):
+        return "unclear"
     return "better" if _has_new_failure(base, new) else "similar"
 
 
@@ -115,6 +117,11 @@ def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
     if other.outcome != "recovered":
         return False
     return result.has_failed or (result.reads == "stopped" and other.reads in {None, "continued"})
+
+
+def _keeps_old_server(result: FaultResult) -> bool:
+    seen = result.connections
+    return seen is not None and bool(seen.lingering or seen.stranded)
 
 
 def _is_slower(new: FaultResult, base: FaultResult, margin: Margin) -> bool:

@@ -70,7 +70,8 @@ def _duration(app: ApplicationResult) -> str:
     most_s = app.downtime_at_most_s
     if most_s == 0:
         return "none"
-    if most_s is None or not app.downtime_s or not app.kinds[0].is_frequent:
+    is_one_gap = app.kinds[0].is_frequent and not any(kind.relapses for kind in app.kinds)
+    if most_s is None or not app.downtime_s or not is_one_gap:
         return application_sentences.downtime(app)
     if most_s - app.downtime_s > application_sentences.NOTICEABLE_S:
         return f"{seconds(app.downtime_s)} (at most {seconds(most_s)})"

@@ -123,6 +123,7 @@ def test_damaged_file_is_reported(tmp_path, capsys):
     [
         (Behavior(), Behavior(7), ("similar", 0)),
         (Behavior(), Behavior(15), ("unclear", 2)),
+        (Behavior(), Behavior(lingering=3), ("unclear", 2)),
         (Behavior(), STUCK, ("worse", 99)),
         (STUCK, Behavior(), ("better", 0)),
         (STUCK, STUCK, ("similar", 0)),
