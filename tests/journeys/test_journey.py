@@ -92,5 +92,7 @@ def check_loss(line, witnessed):
 def check_downtime(line, witnessed, k):
     pattern = rf"At k={k} with `{TRIGGER}`, the database was down for (?:([\d.]+) to )?([\d.]+) s"
     span_s = figures(pattern, line)
-    for end in (min, max):
-        assert end(span_s) == pytest.approx(end(witnessed.downtimes_s), rel=0.1, abs=1.0), line
+    assert min(span_s) == pytest.approx(min(witnessed.downtimes_s), rel=0.1, abs=1.0), line
+    # The range ends at an upper bound, which includes the drill's slowest connection.
+    longest_s = max(witnessed.downtimes_s)
+    assert longest_s - max(0.1 * longest_s, 1.0) <= max(span_s) <= 1.1 * longest_s + 2.0, line

@@ -75,7 +75,11 @@ class Dialect:
         acknowledge = self.assign({f"{self.replica}_enabled": "ON"})
         if self.is_mariadb:
             return acknowledge
-        lines = ["SET @was_read_only = @@super_read_only;", "SET GLOBAL super_read_only = OFF;"]
+        lines = [
+            "-- If an error stops this script, restore super_read_only yourself.",
+            "SET @was_read_only = @@super_read_only;",
+            "SET GLOBAL super_read_only = OFF;",
+        ]
         for plugin in (self.source, self.replica):
             library = f"semisync_{plugin.removeprefix(_PREFIX)}.so"
             lines += [

@@ -17,7 +17,7 @@ from orchestration.engines.runbook import (
     if_too_few,
     reach_followers,
 )
-from orchestration.text import count, exact
+from orchestration.text import count, exact, series
 
 DEFAULT_TIMEOUT_MS = 10_000
 LONGEST_TIMEOUT_MS = 2**32 - 1
@@ -185,18 +185,19 @@ def _untested(policy: Policy, dialect: Dialect) -> Iterator[str]:
 # --- steps ----------------------------------------------------------------------------------------
 
 
-def _lasting(dialect: Dialect, text: str, code: str) -> Step:
-    """Return a step whose settings must survive a restart."""
-    if not dialect.can_persist:
-        text += " Set the same in `my.cnf`, for the next restart."
-    return Step(text, code, "sql")
+def _lasting(dialect: Dialect, text: str, values: Mapping[str, str], code: str = "") -> Step:
+    """Return a step that sets values, by default with no other code, so that they persist."""
+    if values and not dialect.can_persist:
+        options = series(f"`{name} = {value}`" for name, value in values.items())
+        text += f" For restarts, that server's `my.cnf` needs {options}."
+    return Step(text, code or dialect.assign(values), "sql")
 
 
 def _set_switch(policy: Policy, dialect: Dialect, value: str) -> Step:
     text = f"On the {policy.engine.leader_noun}, run this."
     if value == "OFF":
         text += " Make sure that your failover tool no longer turns it on."
-    return _lasting(dialect, text, dialect.assign({dialect.switch: value}))
+    return _lasting(dialect, text, {dialect.switch: value})
 
 
 def _start_waiting(dialect: Dialect) -> str:
@@ -207,7 +208,10 @@ def _start_waiting(dialect: Dialect) -> str:
 def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
     source, shared = policy.engine.leader_noun, _shared_settings(policy, dialect)
     yield _lasting(
-        dialect, f"{EVERY_SERVER}, prepare for both roles. No restart is needed.", dialect.prepare()
+        dialect,
+        f"{EVERY_SERVER}, prepare for both roles. No restart is needed.",
+        {f"{dialect.replica}_enabled": "ON"},
+        dialect.prepare(),
     )
     if dialect.can_persist:
         yield Step(
@@ -226,23 +230,25 @@ def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
             "sql",
         )
     if shared:
-        yield _lasting(dialect, f"{EVERY_SERVER}, run this.", dialect.assign(shared))
-    turn_on = dialect.assign({dialect.switch: "ON"})
+        yield _lasting(dialect, f"{EVERY_SERVER}, run this.", shared)
+    switch_on = {dialect.switch: "ON"}
     yield _lasting(
         dialect,
         f"On the {source}, run this once the status `{dialect.clients}` is at least {policy.k}.",
-        _start_waiting(dialect) if _has_fallen_back(policy) else turn_on,
+        switch_on,
+        _start_waiting(dialect) if _has_fallen_back(policy) else "",
     )
     yield _lasting(
         dialect,
         f"Make your failover tool run this on a new {source}, before it accepts writes.",
+        switch_on,
         _start_waiting(dialect),
     )
     yield _lasting(
         dialect,
         f"Make it run this on a former {source}, before that rejoins. With the variable on, a "
         f"replica stops applying transactions until `{dialect.timeout}` expires.",
-        dialect.assign({dialect.switch: "OFF"}),
+        {dialect.switch: "OFF"},
     )
 
 
@@ -285,7 +291,7 @@ def _undo(policy: Policy, dialect: Dialect) -> Iterator[Step]:
     yield _set_switch(policy, dialect, "ON" if configured_k(before) else "OFF")
     former_count = dialect.count_for(int(before.get(dialect_seen(before).count, 1)))
     if policy.k and former_count != dialect.count_for(policy.k):
-        yield _lasting(dialect, f"{EVERY_SERVER}, run this.", dialect.assign(former_count))
+        yield _lasting(dialect, f"{EVERY_SERVER}, run this.", former_count)
     if not configured_k(before):
         yield Step("The servers stay prepared for both roles, which makes no commit wait.")
 
@@ -319,6 +325,7 @@ def _failover(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
             dialect,
             "Promote the replica whose GTID position (the last result) includes the transactions "
             "of all other replicas.",
+            {dialect.switch: "ON"} if policy.k else {},
             "\n".join([*promote, "SET GLOBAL read_only = OFF;"]),
         ),
         Step(

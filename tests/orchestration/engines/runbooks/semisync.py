@@ -30,7 +30,7 @@ class Operator:
         try:
             self.apply(pastes)
         except AssertionError as error:
-            if "to the value of 'FAILED" not in str(error):
+            if "ERROR 1231" not in str(error):  # an invalid value
                 raise
             return False
         return True
@@ -46,9 +46,8 @@ class Operator:
         rows = self._sql(index, code)
         if "save them" in instruction:
             self.saved[index] = dict(rows)
-        if "`my.cnf`" in instruction:
-            for option in re.findall(r"SET GLOBAL (rpl_.*|sync_.*|innodb_.*);", code):
-                self._add_options(index, f"{option}\n")
+        for option in re.findall("`(.+?)`", instruction.partition("`my.cnf` needs")[2]):
+            self._add_options(index, f"{option}\n")
 
 
 def pastes_of_error(message):

@@ -146,7 +146,8 @@ def test_existing_pair_is_prepared_changed_and_restored(start_stock, engine):
     assert attach(servers, "app").quorum() == (0, 1, False)
 
     limits = {dialect.timeout: LONGEST_TIMEOUT_MS, **dialect.count_for(2)}
-    operator.apply([("On every server, and in `my.cnf`", dialect.assign(limits))])
+    where = f"On every server; `my.cnf` needs `{dialect.timeout} = {LONGEST_TIMEOUT_MS}`"
+    operator.apply([(where, dialect.assign(limits))])
     original, before = servers.sql(0, SETTINGS), described(servers).revealed
     runbook = runbook_after(servers)
     assert runbook.title == "Turn on semi-synchronous replication"
