@@ -202,8 +202,8 @@ def calibrate(
             "runs, as in downtime<5s.",
             "app_downtime": "The application's longest downtime in drills, as in app_downtime<30s.",
             "outage": "The longer of these two, as in outage<30s.",
-            "lost": "Acknowledged writes lost in failover tests. Without lost=0, the result can be "
-            "a k that loses data.",
+            "lost": "Acknowledged writes lost in failover tests. To rule out a k that loses data, "
+            "limit them, as in lost=0.",
             "loss_events/yr": "Failovers with data loss per year, as in loss_events/yr<0.1.",
             "further_losses": "Followers that can fail together with the leader without data "
             "loss, as in further_losses>=1.",

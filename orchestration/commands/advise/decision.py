@@ -110,7 +110,7 @@ def _recommendation(option: Option, advice: Advice) -> str:
 
 def _open_question(advice: Advice) -> str:
     if not advice.options:
-        return "No change is recommended, because the drills did not see which k are possible."
+        return "These drills give no basis for recommending a change of the write quorum."
     losing = [setting_name(option, advice) for option in advice.refuted_options]
     if losing and not any(
         option.k and option.is_tested and option.answer == UNKNOWN for option in advice.options
