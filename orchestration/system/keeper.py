@@ -68,7 +68,7 @@ def _watch(shell: processes.Child, mark: str, must_stop: threading.Event) -> Non
 
 def _members(mark: str) -> list[processes.ProcessMark]:
     """Return the command's running processes."""
-    if sys.platform == "linux":
+    if psutil.LINUX:
         return [member for member in processes.descendants() if processes.find_own(member)]
     # Elsewhere, only an inherited variable identifies an orphan.
     members = set()

@@ -65,7 +65,8 @@ def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
         yield Status.CAN_LOSE_DATA
     if any(seen.ending is Ending.UNFINISHED for seen in relevant):
         yield Status.NOT_RESUMED
-    if option.engine in advice.skipped_losses or any(seen.is_loss for seen in relevant):
+    has_lost = option.has_lost_after_failover or any(seen.is_loss for seen in relevant)
+    if has_lost or option.engine in advice.skipped_losses:
         yield Status.UNEXPLAINED_LOSS
     has_failed_locally = any(fault.has_failed for fault in advice.rehearsed.get(option.engine, ()))
     if has_failed_locally or (cluster and not all(drill.is_recovered for drill in cluster.drills)):

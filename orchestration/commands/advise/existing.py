@@ -53,7 +53,7 @@ def outcomes_at(k: int, drills: Sequence[Drill]) -> Iterator[DrillOutcome]:
     for drill in drills:
         is_initial = protection.initial_quorum(drill.manifest) == k
         quorums = {k, None} if is_initial else {k}
-        outages = [outage for outage in drill.summary.outages if outage.k in quorums]
+        outages = [outage for outage in drill.outages if outage.k in quorums]
         if is_initial or outages:
             unattributed = drill.summary.unattributed if is_initial else 0
             yield _outcome(drill, observing.part_of(drill.summary, outages, unattributed), k)
@@ -76,6 +76,7 @@ def _outcome(drill: Drill, summary: DrillSummary, k: int | None) -> DrillOutcome
         began_at=drill.manifest.began_at,
         trigger=drill.manifest.plan.trigger,
         client_setting=summary.client_setting,
+        lost_at_lower_k=drill.lost_after_leaving(k),
         lowers_k=any(
             outage.k and outage.k_after is not None and outage.k_after < outage.k
             for outage in summary.outages
@@ -118,7 +119,11 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
             if seen.is_loss and seen.known_k != 0:
                 lost = count(round(seen.least), "acknowledged write")
                 yield f"{name} lost {lost} at {quorum_in_words(seen.known_k)}."
-        if summary.outages and not (last := summary.outages[-1]).is_over:
+        for k in dict.fromkeys(outage.k for outage in drill.outages):
+            if unprotected := drill.lost_after_leaving(k):
+                lost = count(unprotected, "acknowledged write")
+                yield f"{name} lost {lost} after k={k} had ended in an earlier failover."
+        if summary.outages and not (last := drill.outages[-1]).is_over:
             yield (
                 f"{name}: Writes had not resumed after {seconds(last.downtime_s)} at "
                 f"{quorum_in_words(last.k)}."

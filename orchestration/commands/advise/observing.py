@@ -128,7 +128,7 @@ def of_drill(drill: Drill) -> Iterator[Observation]:
     """Each outage counts for the k that was in effect when it began."""
     k = protection.initial_quorum(drill.manifest)
     outages: dict[tuple[int | None, bool], list[OutageResult]] = {(k, k is not None): []}
-    for outage in drill.summary.outages:
+    for outage in drill.outages:
         if outage.k is not None:
             k = outage.k
         outages.setdefault((k, outage.k is not None), []).append(outage)

@@ -109,6 +109,8 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from _missing_sweeps(advice)
     if not advice.chosen:
         yield from map(Caution, _reasons(advice))
+        if not advice.refuted_options and any(len(option.drills) > 1 for option in advice.options):
+            yield Caution("Every drill counts, however old it is.", drills.LEAVE_OUT)
 
 
 def _missing_sweeps(advice: Advice) -> Iterator[Caution]:

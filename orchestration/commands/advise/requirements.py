@@ -239,6 +239,9 @@ class _Checker:
             answer = MET if requirement.is_met_by(math.inf) else MISSED
             return _Check(answer, "writes did not resume without an operator")
         answer = _ANSWERS[compare_with_limit(figure.interval, requirement.is_met_by)]
+        is_about_loss = quantity in {LOST, LOSS_EVENTS}
+        if is_about_loss and answer == MET and self._option.has_lost_after_failover:
+            return _Check(UNKNOWN, "a failover ended this k, and the next one lost writes")
         if quantity == LOST and answer == MET and figure.interval.least == 0:
             return self.check_data_loss()  # seeing no loss is not enough
         clauses = [self._describe(quantity, figure)]

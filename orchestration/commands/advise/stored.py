@@ -1,6 +1,7 @@
 """Reads the runs that advice can use, and says on which cluster each was made."""
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import dropwhile
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -13,7 +14,7 @@ from orchestration.commands.drill import records as drill_records
 from orchestration.commands.drill import results as drill_results
 from orchestration.commands.drill.doubts import APPLICATION_DOUBTS, describe_doubt, find_doubts
 from orchestration.commands.drill.records import DrillManifest, Setting
-from orchestration.commands.drill.summary import DrillSummary
+from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.estimate.report import read as read_estimate
 from orchestration.commands.rehearsal.results import read as read_rehearsal
@@ -34,6 +35,29 @@ class Drill(NamedTuple):
     manifest: DrillManifest
     summary: DrillSummary
     later_readings: Sequence[Revealed] = ()
+
+    @property
+    def outages(self) -> list[OutageResult]:
+        """Its outages, each with the k that it counts for.
+
+        A server that stops waiting after a stall does so because of its setting, such as MySQL's
+        timeout. So only a new server can lower the k that counts.
+        """
+        outages = self.summary.outages[:1]
+        for outage in self.summary.outages[1:]:
+            previous = outages[-1]
+            if not previous.new_server and previous.k is not None and outage.k is not None:
+                outages.append(replace(outage, k=max(outage.k, previous.k)))
+            else:
+                outages.append(outage)
+        return outages
+
+    def lost_after_leaving(self, k: int | None) -> int:
+        """Return how many writes were lost after a failover had ended this k for a lower one."""
+        later = dropwhile(lambda outage: outage.k != k, self.outages)
+        return sum(
+            outage.lost or 0 for outage in later if outage.k is not None and outage.k < (k or 0)
+        )
 
     @property
     def doubts(self) -> list[str]:

@@ -55,6 +55,7 @@ class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
     trigger: str
     client_setting: str
     lowers_k: bool
+    lost_at_lower_k: int
 
     @property
     def is_recovered(self) -> bool:
@@ -145,6 +146,11 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         return figure_of(self.drilled, LOST) is not None
 
     @property
+    def has_lost_after_failover(self) -> bool:
+        """Whether a failover ended this k, and a later one then lost writes."""
+        return any(drill.lost_at_lower_k for drill in self.drills)
+
+    @property
     def is_loss_bound_tight(self) -> bool:
         bound = self.outcome.losing_share_at_most if self.outcome else None
         return bound is not None and bound <= TIGHT_LOSS_BOUND
@@ -230,8 +236,11 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def described_options(self) -> list[Option]:
-        """A refuted k has been applied for a drill, and may still help against other faults."""
-        return self.recommended_options or self.refuted_options[:1]
+        """Without a recommendation, the memo is on a k that the user has applied for a drill."""
+        if self.recommended_options:
+            return self.recommended_options
+        drilled = [option for option in self.options if option.k and option.drills]
+        return (self.refuted_options or drilled)[:1]
 
     @property
     def rate_needed(self) -> float | None:

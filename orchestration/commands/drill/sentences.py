@@ -215,11 +215,15 @@ def warnings(summary: DrillSummary) -> Iterator[Caution]:
 def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
     for outage in summary.outages:
         if outage.k is not None and outage.k_after is not None and outage.k_after < outage.k:
+            remedy = "Check whether it stopped waiting for its replicas after a timeout."
+            if outage.new_server:
+                remedy = (
+                    "Make the failover restore the setting, and check that enough replicas remain."
+                )
             yield Caution(
                 f"After outage {outage.number}, the primary protected writes less: "
                 f"k={outage.k_after} instead of k={outage.k}.",
-                "The next failover can lose data. Make the failover restore the setting, and "
-                "check that enough replicas remain.",
+                f"The next failover can lose data. {remedy}",
             )
             break
     if split := [outage for outage in summary.outages if outage.split_brain_s]:

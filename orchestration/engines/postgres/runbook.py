@@ -120,9 +120,8 @@ def _after_failover(change: Change) -> str:
     unread = f"The new primary uses its own `{STANDBY_NAMES}`, so check it on each standby."
     remaining = _k_after_failover(policy)
     if remaining == policy.k:
-        if change.is_in_force:
-            return unread
-        return f"Commits block until the new primary has {count(policy.k, 'standby')}."
+        blocking = f"Commits block until the new primary has {count(policy.k, 'standby')}."
+        return f"{blocking} {unread}" if change.is_in_force else blocking
     shortage = f"With {count(policy.followers, 'direct standby')}, too few may remain."
     weaker = f"continue at k={remaining}" if remaining else "continue unprotected"
     if change.is_in_force:
@@ -197,8 +196,8 @@ def _about_names(change: Change) -> str:
             "one that is not a standby, such as `pg_receivewal`, list the servers by name instead."
         )
     return (
-        "The names are those of the standbys in the runs. Add the name that the primary will "
-        "have as a standby, so that it counts after a failover."
+        "The names are those of the standbys in the runs. If the primary will have another "
+        "name as a standby, add it, so that it counts after a failover."
     )
 
 
@@ -247,7 +246,9 @@ def _failover(policy: Policy) -> tuple[Step, ...]:
         Step(
             (
                 "Point each remaining standby at the new primary. Replace the four uppercase "
-                "placeholders, and keep any other parameters of its current `primary_conninfo`."
+                "placeholders, and keep any other parameters of its current `primary_conninfo`. "
+                "Keep its `application_name` too, or omit that if it has none: under another name "
+                "it may not count, and commits would block."
             ),
             _alter_system({"primary_conninfo": conninfo}),
             "sql",

@@ -243,3 +243,11 @@ def test_loss_counts_for_the_k_that_a_failover_left_behind():
     advice = advice_on([Story([Outage(1, 21), Outage(0, 21, lost=50)])])
     assert [[drill.lost for drill in option.drills] for option in advice.options] == [[50], [0], []]
     assert advice.chosen == {"postgres": 1}
+    assert decide(advice).status.tone == "bad"
+    assert not advice_on([Story([Outage(1, 21), Outage(0, 21, lost=50)])], "lost=0").chosen
+
+
+def test_loss_after_a_fallback_counts_against_the_configured_k():
+    stall = Outage(1, 11, ending="restart")
+    advice = advice_on([Story([Outage(1, 21)]), Story([stall, Outage(0, 21, lost=208)])], "lost=0")
+    assert [option.answer for option in advice.options] == ["unknown", "missed", "unknown"]
