@@ -215,16 +215,7 @@ def warnings(summary: DrillSummary) -> Iterator[Caution]:
 def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
     for outage in summary.outages:
         if outage.k is not None and outage.k_after is not None and outage.k_after < outage.k:
-            remedy = "Check whether it stopped waiting for its replicas after a timeout."
-            if outage.new_server:
-                remedy = (
-                    "Make the failover restore the setting, and check that enough replicas remain."
-                )
-            yield Caution(
-                f"After outage {outage.number}, the primary protected writes less: "
-                f"k={outage.k_after} instead of k={outage.k}.",
-                f"The next failover can lose data. {remedy}",
-            )
+            yield _lowered_quorum_warning(outage)
             break
     if split := [outage for outage in summary.outages if outage.split_brain_s]:
         yield _split_brain_warning(split, summary.duration_s)
@@ -254,6 +245,17 @@ def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
         yield Caution(
             f"The drill was suspended or starved of CPU time for {seconds(summary.paused_s)}."
         )
+
+
+def _lowered_quorum_warning(outage: OutageResult) -> Caution:
+    remedy = "Check whether the primary stopped waiting for its replicas after a timeout."
+    if outage.new_server:
+        remedy = "Make the failover restore the setting, and check that enough replicas remain."
+    return Caution(
+        f"After outage {outage.number}, the primary protected writes less: "
+        f"k={outage.k_after} instead of k={outage.k}.",
+        f"The next failover can lose data. {remedy}",
+    )
 
 
 def _split_brain_warning(outages: list[OutageResult], duration_s: float) -> Caution:

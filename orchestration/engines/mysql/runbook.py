@@ -160,7 +160,10 @@ def _blocking(dialect: Dialect, settings: Mapping[str, str]) -> str:
 
 def _after_failover(policy: Policy, dialect: Dialect, settings: Mapping[str, str]) -> Iterator[str]:
     source = policy.engine.leader_noun
-    yield f"Your failover tool must turn on `{dialect.switch}` on each new {source}."
+    yield (
+        f"Your failover tool must turn on `{dialect.switch}` on each new {source}, and turn it "
+        "off on the old one."
+    )
     if policy.followers == policy.k:
         yield (
             f"Too few replicas remain until the old {source} rejoins, so commits "
@@ -238,9 +241,15 @@ def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
         switch_on,
         _start_waiting(dialect) if _has_fallen_back(policy) else "",
     )
+    on_promotion = f"Make your failover tool run this on a new {source}, before it accepts writes."
+    if policy.followers == policy.k:
+        on_promotion += (
+            f" Commits then {_blocking(dialect, policy.now.settings | shared)}. To continue "
+            f"unprotected instead, run it only after the old {source} has rejoined."
+        )
     yield _lasting(
         dialect,
-        f"Make your failover tool run this on a new {source}, before it accepts writes.",
+        on_promotion,
         switch_on,
         _start_waiting(dialect),
     )
@@ -265,9 +274,14 @@ def _verification(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
         ),
         Step(
             "On each replica that you would promote, run this. It reports an error unless the "
-            f"replica acknowledges commits, and has the settings that a {source} needs.",
+            f"replica acknowledges commits without waiting itself, and can become a {source}.",
             dialect.check(
-                {f"{dialect.replica.capitalize()}_status": is_on, "log_bin": is_on, **has_count}
+                {
+                    f"{dialect.replica.capitalize()}_status": is_on,
+                    "log_bin": is_on,
+                    dialect.switch: "= 'OFF'",
+                    **has_count,
+                }
             ),
             "sql",
         ),

@@ -173,6 +173,7 @@ def test_existing_pair_is_prepared_changed_and_restored(start_stock, engine):
 
 def check_switch_stalls_a_replica(servers, operator):
     servers.sql(1, operator.on_promotion)
+    assert not operator.verify(pastes(runbook_after(servers).verification))
     servers.write(0, "first", "second")
     with blocked(wait_until, lambda: "second" in servers.contents(servers.url(1)), "applied", 60):
         servers.sql(1, operator.on_demotion)
