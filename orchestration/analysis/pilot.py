@@ -58,7 +58,8 @@ def decide(rates_per_s: Sequence[float], probes: int, strains: Sequence[float]) 
             rate = rates_per_s[rates_per_s.index(rate) + 1]
             continue
         if not is_valid:
-            rate, is_sustained = _least_bad(tried), False
+            rate = _least_bad(tried)
+            is_sustained = False
         probe, tried = probe + 1, {}
     if probe >= probes:
         return Choice(rate, is_sustained)

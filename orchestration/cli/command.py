@@ -139,7 +139,8 @@ class Command(click.Command):
         for param, times in Counter(order).items():
             is_single = isinstance(param, click.Option) and not (param.multiple or param.is_flag)
             if is_single and times > 1:
-                name, value = param.opts[0], values[param.name or ""]
+                name = param.opts[0]
+                value = values[param.name or ""]
                 warn(f"{name} was passed {times} times, and the last one counts: {name} {value}")
         extra = super().parse_args(ctx, args)
         if extra and not ctx.resilient_parsing:

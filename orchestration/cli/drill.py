@@ -291,7 +291,8 @@ def _plan_rehearsal(
     if custom.locustfile is None:
         raise UsageError("--app requires -f with a locustfile that sends it requests.")
     k = 1 if chosen["quorum"] is None else chosen["quorum"]
-    faults, users = chosen["faults"] or (*rehearsal.MEANINGS,), chosen["users"] or LOCUST_USERS
+    faults = chosen["faults"] or (*rehearsal.MEANINGS,)
+    users = chosen["users"] or LOCUST_USERS
     settle_s, timeout_s = chosen["settle_s"] or 5.0, chosen["timeout_s"] or 30.0
     if timeout_s < settle_s:
         raise UsageError(

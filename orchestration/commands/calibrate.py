@@ -184,7 +184,8 @@ def _to_json(floor: NoiseFloor) -> bytes:
 
 
 def _document(floor: NoiseFloor, warnings: Sequence[Caution]) -> Document:
-    runs, trials = len(floor.runs), floor.conditions["trials"]
+    runs = len(floor.runs)
+    trials = floor.conditions["trials"]
     floors = {
         (k, name): f"{fixed(Calibrated(size, runs, trials).floor_percent((trials, trials)), 1)}%"
         for k, sizes in floor.deviation.items()

@@ -92,7 +92,8 @@ class EnginesOptions:
 
     def sweep_of(self, name: str) -> SweepRequest:
         """The sweep adapted to the engine: by sizes if k cannot be chosen."""
-        engine, cluster = find(name), self.request.cluster
+        engine = find(name)
+        cluster = self.request.cluster
         followers = DEFAULT_FOLLOWERS if cluster.followers is None else cluster.followers
         cluster = replace(cluster, engine=engine.name, followers=followers)
         if engine.axis == "size":
@@ -428,7 +429,8 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
 
 def _medians(measured: Sequence[Measured]) -> list[Column]:
     """Return a row for each engine, with a column for each k."""
-    names, decimals = [*_first_steps(measured)], _decimals(measured)
+    names = [*_first_steps(measured)]
+    decimals = _decimals(measured)
     texts = {
         (result.engine, result.configuration.k): marked(
             result.configuration.shown_ms.get("p50"), decimals
@@ -491,7 +493,8 @@ def _rankings(comparison: EngineComparison) -> list[Column]:
 
 def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
     """Return a group of bars for each engine, with a bar for each k."""
-    names, ks = [*_first_steps(comparison.measured)], [*comparison.orders]
+    names = [*_first_steps(comparison.measured)]
+    ks = [*comparison.orders]
     colours = {k: report_charts.quorum_colour(k, ks[-1]) for k in ks}
     height = 0.8 / len(ks)
     with report_charts.style():

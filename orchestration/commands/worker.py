@@ -110,9 +110,11 @@ class _Worker:
         files = zip(message.scenario.split(","), message.digest.split(","), strict=False)
         copies = {name: _own_copy(name, digest) for name, digest in files if digest}
         if not copies:
-            program, path = (sys.executable, "-m", "locust"), locustfile_path(message.scenario)
+            program = (sys.executable, "-m", "locust")
+            path = locustfile_path(message.scenario)
         elif all(copies.values()):
-            program, path = PROGRAM, Path(",".join(map(str, copies.values())))
+            program = PROGRAM
+            path = Path(",".join(map(str, copies.values())))
         else:
             # The sweep may run on another system, and this class accepts both separators.
             missing = next(PureWindowsPath(name).name for name in copies if not copies[name])
@@ -163,7 +165,8 @@ def _own_copy(name: str, digest: str) -> Path | None:
     """Find the user's locustfile; a worker that the user started looks only below its directory."""
     if user_folders.is_handed_over():
         return Path(name)
-    folder, parts = Path.cwd().resolve(), PureWindowsPath(name).parts
+    folder = Path.cwd().resolve()
+    parts = PureWindowsPath(name).parts
     for first in range(1, len(parts)):
         path = folder.joinpath(*parts[first:]).resolve()
         if path.is_relative_to(folder) and path.is_file() and digest_of(path) == digest:

@@ -173,7 +173,8 @@ class ClusterRequest:
     @property
     def selected_sizes(self) -> tuple[int, ...]:
         """The numbers of members in ascending order, for an engine with a majority quorum."""
-        engine, links = self.selected_engine, len(self.links or ())
+        engine = self.selected_engine
+        links = len(self.links or ())
         is_counted = self.followers is not None or links > 1
         followers = followers_of(self.links, self.followers, 0) if is_counted else None
         if self.sizes is not None:

@@ -171,7 +171,8 @@ class SweepRequest:
     @property
     def worker_options(self) -> WorkerOptions | None:
         """The workers that carry the load; None if Locust starts its own processes."""
-        expected, address = self.expected_workers, self.master_bind or Address(LOOPBACK)
+        expected = self.expected_workers
+        address = self.master_bind or Address(LOOPBACK)
         counts = {
             "--processes": self.processes,
             "--workers": self.workers,
@@ -274,9 +275,11 @@ def to_scenario(
     """
     workload: Workload = "custom" if custom else request.workload or "writes"
     seed = _or(request.seed, fresh_seed)
-    is_seed, is_ycsb = workload == "seed", workload.startswith("ycsb")
+    is_seed = workload == "seed"
+    is_ycsb = workload.startswith("ycsb")
     cluster = cluster or request.cluster.to_spec(default_delay_ms=default_delay_ms(request))
-    engine, workers = registry.find(cluster.engine), request.worker_options
+    engine = registry.find(cluster.engine)
+    workers = request.worker_options
     engine.check_reads(cluster, request.load.get("read_from", engine.reads[0]))
     if request.expected_workers and cluster.place == "local" and engine.has_password:
         raise UsageError(

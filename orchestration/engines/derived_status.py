@@ -43,7 +43,8 @@ def observe(
         partitioned: the names of the nodes that were partitioned.
     """
     quorum = previous.quorum if previous else Quorum(0, len(cluster.follower_urls))
-    nodes, leader_url = list(cluster.nodes), cluster.leader_url
+    nodes = list(cluster.nodes)
+    leader_url = cluster.leader_url
     positions, setting, problem, has_leader = None, None, "", False
     if not any(node.process_state for node in nodes if node.url == leader_url):
         try:
@@ -67,7 +68,8 @@ def observe(
     def describe(node: Node) -> NodeStatus:
         position, lag, detail = None, None, ""
         if node.url == leader_url:
-            position, detail = positions.leader if positions else None, problem
+            position = positions.leader if positions else None
+            detail = problem
         elif positions and node.node_id not in unnamed:
             position = reported.get(node.node_id, reported.get(node.url))
             if position is None:
@@ -105,7 +107,8 @@ def _state_of(node: Node, partitioned: Collection[str], *, has_problem: bool) ->
 
 def _by_name(positions: Positions | None) -> dict[str, int | None]:
     """Return the followers' positions. Followers that share a name are numbered."""
-    uses, by_name = Counter[str](), {}
+    uses = Counter[str]()
+    by_name = {}
     for name, position in positions.followers if positions else ():
         uses[name] += 1
         by_name[name if uses[name] == 1 else f"{name} ({uses[name]})"] = position

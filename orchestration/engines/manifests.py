@@ -83,7 +83,8 @@ def clusters_of_sweep(
             tuple(attach.get("reached_urls", ())),
             tuple(attach.get("replica_names", ())),
         )
-    name, is_attached = renamed.engine_name(engine), isinstance(location, Attached)
+    name = renamed.engine_name(engine)
+    is_attached = isinstance(location, Attached)
     delay_ms = attach.get("delay_ms") if attach else scenario.get("delay_ms")
     spec = ClusterSpec(
         engine=name,

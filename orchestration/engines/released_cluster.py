@@ -76,7 +76,8 @@ class ClusterOrder:
 
     @classmethod
     def of(cls, spec: ClusterSpec, context: ClusterContext) -> Self:
-        location, attached = spec.location, spec.attached or Attached("")
+        location = spec.location
+        attached = spec.attached or Attached("")
         return cls(
             engine=spec.engine,
             place=spec.place,

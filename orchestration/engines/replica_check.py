@@ -100,7 +100,8 @@ def wait_until_settled(
     began_s = progress_s = clock()
     fewest, is_reported = math.inf, False
     while lags := behind():
-        now_s, missing = clock(), sum(lags.values())
+        now_s = clock()
+        missing = sum(lags.values())
         if missing < fewest:
             fewest, progress_s = missing, now_s
         if now_s >= progress_s + SETTLE_TIMEOUT_S + longest_delay_ms / 1_000:

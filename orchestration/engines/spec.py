@@ -178,10 +178,8 @@ class ClusterSpec:
         ]
         yield from _first_difference("zone", zones)
         if all(our == their for our, their in zones):
-            our_zone, their_zone = (
-                leaders_zone(ours)[0] or "none",
-                leaders_zone(theirs)[0] or "none",
-            )
+            our_zone = leaders_zone(ours)[0] or "none"
+            their_zone = leaders_zone(theirs)[0] or "none"
             yield Difference("leader's zone", "--leader-zone", our_zone, their_zone)
         if self.has_delays and other.has_delays:
             yield Difference(

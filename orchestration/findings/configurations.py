@@ -303,7 +303,8 @@ def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) 
     )
     if not trials[0].is_custom:
         return operation
-    fewest, needed = min(row.headline_ok for row in rows), samples_needed(rows)
+    fewest = min(row.headline_ok for row in rows)
+    needed = samples_needed(rows)
     base = [with_headline(row, name) for row in base]
     cost = _difference(rows, base)
     return replace(
@@ -351,7 +352,8 @@ def _pairs(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> list[tuple[T
 def _overhead(response: Latency, predicted: Latency) -> Latency:
     overheads: dict[str, Estimate | None] = {}
     for name in STATISTICS:
-        measured, model = response.estimate(name), getattr(predicted, name)
+        measured = response.estimate(name)
+        model = getattr(predicted, name)
         overheads[name] = measured.shifted(-model) if measured and model is not None else None
     return Latency(**_fields(overheads))
 

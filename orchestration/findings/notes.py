@@ -81,7 +81,8 @@ def why_missing(notes: Iterable[Note], statistic: str) -> str:
 
 def _missing(trials: Sequence[TrialRow]) -> list[Note]:
     refusals = {name: refused for name in STATISTICS if (refused := refusal(trials, name))}
-    mean, engine = refusals.get("mean"), trials[0].engine
+    mean = refusals.get("mean")
+    engine = trials[0].engine
     if mean is not None and mean.because not in {"generator", "absent"}:
         return [Note(reason, engine, tuple(FIGURES)) for reason in mean.reasons]
     return [
@@ -93,7 +94,8 @@ def _missing(trials: Sequence[TrialRow]) -> list[Note]:
 
 def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
     """Yield a caveat on results of the first version, which required fewer samples."""
-    fewest, needed_then = min(row.headline_ok for row in trials), samples_needed(trials)
+    fewest = min(row.headline_ok for row in trials)
+    needed_then = samples_needed(trials)
     doubtful = [
         name
         for name, needed in SAMPLES_NEEDED.items()

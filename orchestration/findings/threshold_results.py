@@ -232,7 +232,8 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Estimate 
 def _response_time(
     threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
-    name, operation = threshold.quantity, threshold.operation or configuration.operation
+    name = threshold.quantity
+    operation = threshold.operation or configuration.operation
     if configuration.status != "ok":
         return _Unmeasured(configuration.status, configuration.reason)
     reported = name if name in FIGURES else _next_lower(name)
@@ -248,7 +249,8 @@ def _response_time(
         if reported == name:
             return Estimate(value, configuration.response_ms.ci95.get(name))
     parts = [row.operations.get(operation) or OperationRow() for row in trials]
-    fewest, needed = min(part.ok for part in parts), samples_needed(name)
+    fewest = min(part.ok for part in parts)
+    needed = samples_needed(name)
     if fewest < needed:
         return _Unmeasured(f"no {name}", too_few_samples(operation, fewest, needed).describe())
     values = [_value_ms(response_histogram(part), name) for part in parts]

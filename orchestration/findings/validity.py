@@ -118,8 +118,10 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
         trials: The trials of one configuration; at least one.
         name: A response time's statistic, or `RATE`.
     """
-    status, fewest = worst_status(trials), min(row.headline_ok for row in trials)
-    needed, is_rate = samples_needed(trials).get(name, 1), name == RATE
+    status = worst_status(trials)
+    fewest = min(row.headline_ok for row in trials)
+    needed = samples_needed(trials).get(name, 1)
+    is_rate = name == RATE
     late = 0.0 if is_rate else generator_share(trials, name)
     if status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}):
         return Refusal("stamp", reasons_of(trials, status))
@@ -184,7 +186,8 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     caused.
     """
     row = for_slo(row, objective)
-    name, is_late = objective.quantity, row.status == "generator-bound"
+    name = objective.quantity
+    is_late = row.status == "generator-bound"
     if is_late and not _has_kept_up(row):
         return "generator-bound"
     if row.status == "saturated" or has_failed(row):

@@ -37,7 +37,8 @@ def doubt_about_wait(rows: Sequence[TrialRow]) -> Doubt | None:
     doubt: Doubt = "no-wait"
     for name in {name for row in trials for name in row.operations}:
         # Noise only adds latency, so the fastest trials are compared.
-        at_k_ms, base_ms = _percentiles_ms(trials, name).min(axis=0), _percentiles_ms(base, name)
+        at_k_ms = _percentiles_ms(trials, name).min(axis=0)
+        base_ms = _percentiles_ms(base, name)
         added_ms = at_k_ms - base_ms.min(axis=0)
         beyond_noise_ms = np.where(IS_TAIL, at_k_ms - base_ms.max(axis=0), added_ms)
         # If requests became faster by as much, a slow baseline can have hidden the wait.

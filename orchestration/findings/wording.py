@@ -186,7 +186,9 @@ def machine_line(machine: Mapping[str, Any]) -> str:
 
 def missing(run: Run, lacking: str) -> str | None:
     """Return sentences on missing trials, with the clause `lacking`; None if none is missing."""
-    planned, done, status = run.manifest.planned_trials, len(run.rows), run.manifest.status
+    planned = run.manifest.planned_trials
+    done = len(run.rows)
+    status = run.manifest.status
     if status == "complete" and not run.lost_line and (planned is None or done >= planned):
         return None
     lost = " The last line of trials.jsonl is incomplete and was ignored." if run.lost_line else ""
@@ -195,7 +197,8 @@ def missing(run: Run, lacking: str) -> str | None:
 
 def _progress(run: Run) -> str:
     """Return "The run was interrupted after 8 of 18 trials"."""
-    planned, done = run.manifest.planned_trials, len(run.rows)
+    planned = run.manifest.planned_trials
+    done = len(run.rows)
     noun = "result" if run.manifest.settings.is_quick else "trial"  # most of these are derived
     finished = count(done, noun) if planned is None else f"{done} of {count(planned, noun)}"
     endings = {

@@ -307,7 +307,8 @@ def format_history(operations: Iterable[Operation]) -> str:
     last: dict[int | str, tuple[float, int]] = {}
     for operation in sorted(operations, key=_times):
         for event in _events(operation):
-            time_ns, turn = event["time"], int(event["type"] != "invoke")
+            time_ns = event["time"]
+            turn = int(event["type"] != "invoke")
             before_ns, before = last.get(operation.process, (-math.inf, 0))
             if time_ns < before_ns:
                 raise HistoryError(

@@ -85,7 +85,8 @@ def judge(
     if witness is not None:
         verdict, reason, evidence = Verdict.VIOLATED, witness.sentence, witness.operations
     elif endings.lost:
-        verdict, reason = Verdict.VIOLATED, lost(endings)
+        verdict = Verdict.VIOLATED
+        reason = lost(endings)
         evidence = sorted(endings.lost, key=lambda op: op.start_ns)
     elif not operations:
         verdict, reason = Verdict.UNKNOWN, "the history contains no operations"

@@ -70,7 +70,8 @@ def check_register(operations: Iterable[Operation], steps: int | None = None) ->
     by_key: defaultdict[Key, list[Operation]] = defaultdict(list)
     reads = compared = 0
     for op in operations:
-        outcome, is_read = op.outcome, op.kind is Kind.READ
+        outcome = op.outcome
+        is_read = op.kind is Kind.READ
         if op.is_final or outcome is Outcome.FAILED or (is_read and outcome is not Outcome.OK):
             continue
         by_key[op.key].append(op)
@@ -291,7 +292,8 @@ class _Sources:
 
     def added_to(self, kept: Iterable[int]) -> set[int]:
         """Add the writes whose values these operations may have seen, and so on for the writes."""
-        pending, closure = list(kept), set[int]()
+        pending = list(kept)
+        closure = set[int]()
         while pending:
             index = pending.pop()
             if index not in closure:

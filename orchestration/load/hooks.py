@@ -242,7 +242,8 @@ def _client_opener(environment: Environment) -> Callable[..., Client]:
 
 
 def _on_test_start(environment: Environment, **_: object) -> None:
-    state, runner = _state(environment), environment.runner
+    state = _state(environment)
+    runner = environment.runner
     options: Any = environment.parsed_options
     is_worker = isinstance(runner, WorkerRunner)
     if is_worker:
@@ -307,7 +308,9 @@ def _new_run(environment: Environment, plan: LoadPlan, share: Share, client: Cli
 
 def _steer(environment: Environment, steering: Steering) -> None:
     """Changes the load for the live page, and restarts the run if it cannot change in place."""
-    state, url, rate_per_s = _state(environment), steering.leader_url, steering.rate_per_s
+    state = _state(environment)
+    url = steering.leader_url
+    rate_per_s = steering.rate_per_s
     runner: Any = environment.runner
     options: Any = environment.parsed_options
     environment.host, state.origin, state.nodes = url, origin_of(url), (url,)
@@ -328,7 +331,8 @@ def _steer(environment: Environment, steering: Steering) -> None:
 
 
 def _send_offered(environment: Environment) -> None:
-    run, runner = _state(environment).run, environment.runner
+    run = _state(environment).run
+    runner = environment.runner
     if run is None or runner is None:
         cluster_page.send(Offered(0, 0, plan_from(vars(environment.parsed_options)).write_quorum))
     else:
@@ -340,7 +344,8 @@ def _follow_leader(environment: Environment, run: Run) -> None:
     """Finds the current leader and sends the load there."""
     state = _state(environment)
     engine = getattr(environment.parsed_options, "engine", DEFAULT_ENGINE)
-    token, open_node = _token_for(environment, state.nodes[0]), _client_opener(environment)
+    token = _token_for(environment, state.nodes[0])
+    open_node = _client_opener(environment)
     try:
         # The old leader may not know yet that it was replaced, so it is asked last.
         for target in sorted(state.nodes, key=lambda node: node == run.target):

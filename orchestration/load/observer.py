@@ -128,7 +128,8 @@ class Observer:
         self._recorder.take((exchange,))
 
     def close(self) -> TrialResult:
-        ended_ns, cpu_ns = now_ns(), time.process_time_ns() - self._cpu_start_ns
+        ended_ns = now_ns()
+        cpu_ns = time.process_time_ns() - self._cpu_start_ns
         self._watcher.kill(block=False)
         self._end_second()
         is_cut_off = self.is_complete and self._requests_left > 0

@@ -124,7 +124,8 @@ class ObserverHooks:
         response: object = None,
         **_: object,
     ) -> None:
-        label, error = request_name(request_type, name), None
+        label = request_name(request_type, name)
+        error = None
         if exception:
             error = error_code(exception, response)
             self._last_failure = f"{label} failed with {error}"

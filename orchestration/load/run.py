@@ -199,7 +199,8 @@ class _Measurement:
 
     def _offsets_ns(self) -> Iterator[int]:
         """When requests are due; if the rate changes after 10 s, a new schedule begins there."""
-        begun_ns, end_ns = 0, self._run.plan.end_ns or math.inf
+        begun_ns = 0
+        end_ns = self._run.plan.end_ns or math.inf
         while True:
             plan, offset_ns = self._run.plan, 0
             for offset_ns in arrival_offsets_ns(plan, self._run.share):

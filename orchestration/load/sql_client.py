@@ -185,7 +185,8 @@ class Transaction:
         if error is None and exception is not None:
             error = DriverError(ROLLED_BACK, definite=True, detail=repr(exception))
         # After an exception such as GreenletExit, a statement may still be running.
-        is_idle, is_usable = exception is None or isinstance(exception, Exception), False
+        is_idle = exception is None or isinstance(exception, Exception)
+        is_usable = False
         try:
             if error is not None:
                 error.definite = True  # nothing was committed
@@ -339,7 +340,8 @@ class SqlClient(Client):
         super().close()
 
     def begin(self, transaction: Transaction, name: str) -> Exchange:
-        greenlet, at_ns = gevent.getcurrent(), now_ns()
+        greenlet = gevent.getcurrent()
+        at_ns = now_ns()
         if greenlet in self._open:
             raise RuntimeError("Transactions cannot be nested. End the first `with` block before")
         self._open[greenlet] = transaction

@@ -62,14 +62,16 @@ class KvUser(User):
 
     def read(self) -> Request:
         """A read of the next key, from a node of `--read-from`."""
-        key, node = self.next_key(), self._run.next_reader()
+        key = self.next_key()
+        node = self._run.next_reader()
         if self.needs_records:
             return Request("read", lambda: self._ask([key], node))
         return Request("read", Read(key, node=node))
 
     def insert(self) -> Request:
         """A write of a new key, on the leader; counted as a write."""
-        value, inserted = self.next_value(), self._run.inserted
+        value = self.next_value()
+        inserted = self._run.inserted
 
         def series() -> Series:
             # Here, since it runs only if the request is sent: an insert that was dropped would
@@ -84,13 +86,17 @@ class KvUser(User):
 
     def scan(self) -> Request:
         """Reads of up to 100 consecutive keys, timed as one; key 0 follows the plan's last key."""
-        first, length, node = self.next_number(), self.next_scan_length(), self._run.next_reader()
+        first = self.next_number()
+        length = self.next_scan_length()
+        node = self._run.next_reader()
         names = [key_name((first + step) % self._run.plan.record_count) for step in range(length)]
         return Request("scan", lambda: self._ask(names, node))
 
     def read_modify_write(self) -> Request:
         """A read and then a write of the next key, timed as one."""
-        key, value, reader = self.next_key(), self.next_value(), self._run.next_reader()
+        key = self.next_key()
+        value = self.next_value()
+        reader = self._run.next_reader()
 
         def series() -> Series:
             yield from self._ask([key], reader)
@@ -116,7 +122,8 @@ class KvUser(User):
         raise StopUser
 
     def _take_part(self, run: Run) -> None:
-        plan, stream = run.plan, run.next_stream()
+        plan = run.plan
+        stream = run.next_stream()
         self._run = run
         default = YCSB[plan.workload].request_distribution if self.needs_records else "uniform"
         self.next_number = key_chooser(plan, stream, run.inserted, default)

@@ -214,7 +214,8 @@ def _arrange(figure: Figure) -> tuple[Bbox, Bbox]:
         text.set_y(text.get_position()[1] + shift / figure.get_figheight())
         used = Bbox.union([used, extent.translated(0, shift).padded(GAP_INCHES)])
     # A page scales the plot to its own width, which would blow up a narrow one.
-    left, right = min(plot.x0, GAP_INCHES), max(plot.x1, figure.get_figwidth() - GAP_INCHES)
+    left = min(plot.x0, GAP_INCHES)
+    right = max(plot.x1, figure.get_figwidth() - GAP_INCHES)
     return Bbox([[left, plot.y0], [right, plot.y1]]), Bbox.union([used, figure.bbox_inches])
 
 

@@ -63,7 +63,8 @@ def _footer(histogram: HdrHistogram) -> str:
     middle_ms = (lowest_ns + (width_ns >> 1)) / NS_PER_MS
     mean_ms = float(np.average(middle_ms, weights=counts))
     deviation_ms = math.sqrt(float(np.average((middle_ms - mean_ms) ** 2, weights=counts)))
-    max_ms, total = histogram.get_max_value() / NS_PER_MS, histogram.get_total_count()
+    max_ms = histogram.get_max_value() / NS_PER_MS
+    total = histogram.get_total_count()
     return (
         f"#[Mean    = {mean_ms:12.3f}, StdDeviation   = {deviation_ms:12.3f}]\n"
         f"#[Max     = {max_ms:12.3f}, TotalCount     = {total:12.3f}]\n"

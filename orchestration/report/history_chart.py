@@ -126,7 +126,8 @@ class _Picture:
         self._right_edge = axes.figure.bbox.x1
 
     def draw(self, spans: Sequence[Span]) -> None:
-        axes, last = self._axes, len(self._lines) - 1
+        axes = self._axes
+        last = len(self._lines) - 1
         axes.set_xlim(-0.5, self._right)
         axes.set_ylim(last + 0.6, -0.8)
         names = [_cut(printable(str(process)), LONGEST_NAME) for process in self._lines]
@@ -190,7 +191,8 @@ class _Picture:
         if operation in self._witness:
             rank = "witness"
         colour = charts.faded(full, FADED[rank])
-        line, left = self._lines[operation.process], self._step(operation.start_ns)
+        line = self._lines[operation.process]
+        left = self._step(operation.start_ns)
         right = (
             self._right
             if operation.end_ns is None
@@ -221,7 +223,8 @@ class _Picture:
         size: float,
         colour: str,
     ) -> None:
-        line, x = self._lines[operation.process], self._step(operation.start_ns)
+        line = self._lines[operation.process]
+        x = self._step(operation.start_ns)
         for text, points, side in product(texts, places, ("left", "right")):
             label = self._axes.annotate(
                 _cut_words(text),

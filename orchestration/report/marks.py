@@ -47,7 +47,8 @@ def cautions(
         for reason in shown.reasons:
             code = Code.LAG_IN_STATISTIC if reason.code == Code.LAG_SHARE else reason.code
             causes.setdefault((shown.mark, code), []).append((Reason(code, reason.values), place))
-    warnings, given = [], {Reason(code).remedy for code in remedied}
+    warnings = []
+    given = {Reason(code).remedy for code in remedied}
     for (mark, _), group in causes.items():
         reasons = [reason for reason, _ in merge_reasons(group)]
         places = series(dict.fromkeys(place for _, place in group))

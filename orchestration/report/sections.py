@@ -208,7 +208,8 @@ def over_time(run: Run) -> Curves:
     """Return a line for each k: its trials one after the other, with a gap between them."""
     trials: dict[str, dict[str, list[TrialSecond]]] = {}
     acks = sorted({second.ack for second in run.timeline}, reverse=True)  # memory before fsync
-    colours, dashed = {}, set()
+    colours = {}
+    dashed = set()
     for second in sorted(run.timeline, key=lambda second: (second.ack, second.k)):
         name = f"k={second.k}, {second.ack}" if len(acks) > 1 else f"k={second.k}"
         trials.setdefault(name, {}).setdefault(second.trial, []).append(second)

@@ -110,7 +110,8 @@ def check_machine(scenario: Scenario, *, forks: bool = True) -> Cores:
     ``forks`` says whether Locust starts its processes itself.
     """
     require_histograms()
-    needed, usable = records_bytes(scenario), usable_memory()
+    needed = records_bytes(scenario)
+    usable = usable_memory()
     if scenario.cluster.place != "attached" and needed > usable:
         raise UsageError(
             f"The records of {scenario.workload} need about {in_gib(needed)} of memory across all "

@@ -109,7 +109,8 @@ def _check_describes(request: ClusterRequest, running: ClusterSpec) -> None:
 def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
     """Return an option that contradicts a running cluster; "" if none does."""
     request = replace(request, engine=request.engine or running.engine)
-    engine, links = request.selected_engine, request.links or ()
+    engine = request.selected_engine
+    links = request.links or ()
     if engine.name != running.engine:
         return "--engine"
     is_placed = request.place is not None or request.engine != engine.name  # by an alias

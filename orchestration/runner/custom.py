@@ -142,7 +142,8 @@ def read_locustfile(
     Args:
         users: how many plain Locust users will run; None if that is chosen later.
     """
-    arguments, absolute = options.locust_options or (), locustfiles_beside(path, Path())
+    arguments = options.locust_options or ()
+    absolute = locustfiles_beside(path, Path())
     # A file may read the variable when it is imported, but a local cluster has no port yet.
     scheme = next(iter(cluster.selected_engine.schemes), "http")
     url = cluster.attach_url or f"{scheme}://{HOST}:0"

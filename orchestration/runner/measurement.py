@@ -259,9 +259,11 @@ class Measurement:
             attached = self._engine if self.scenario.cluster.place == "attached" else None
             has_own_data = custom is not None and custom.kind != "key-value"
             watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
-        started_at, failure = timestamp(now()), ""
+        started_at = timestamp(now())
+        failure = ""
         before = self._waits(cluster)
-        position, setting = self._position(cluster), quorum_setting_of(cluster)
+        position = self._position(cluster)
+        setting = quorum_setting_of(cluster)
         round_trips_ms: list[float | None] = []
 
         def sample(pids: Iterable[int]) -> None:
@@ -281,7 +283,8 @@ class Measurement:
             )
         except LoadgenError as error:
             self.progress.say(str(error))
-            result, failure = empty_result(), error.reason
+            result = empty_result()
+            failure = error.reason
         if isinstance(cluster, AttachedCluster):
             cluster.check_quorum_unchanged()
         # The lower quartile: load lengthens many round trips, and a few are reported far too short.
@@ -323,7 +326,8 @@ class Measurement:
 
     def _record_clusters(self) -> None:
         self._infos = {spec: self._clusters.use(spec).info() for spec in self._clusters}
-        cluster, info = self._clusters.used, [*self._infos.values()][-1]
+        cluster = self._clusters.used
+        info = [*self._infos.values()][-1]
         observed = _ObservedFields(
             ack=" and ".join(dict.fromkeys(other.ack for other in self._infos.values())),
             leader_url=cluster.leader_url,

@@ -42,7 +42,8 @@ def report_run(
     If the ``root`` of all runs is given, its link ``latest`` then points to this run.
     """
     run_type = run_type_of(folder)
-    report, page = run_type.write(folder), folder / PAGE
+    report = run_type.write(folder)
+    page = folder / PAGE
     exit_code, reason = run_type.conclude(report.summary, is_strict=output.is_strict)
     # A printed document gives the reason itself, and the outcome's exit code overrides this one.
     if (output.prints_report and not output.is_json) or outcome.exit_code is not None:

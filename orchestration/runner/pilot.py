@@ -123,7 +123,8 @@ def strain_of(row: TrialRow, added_ms: Sequence[float] = ()) -> float:
     Args:
         added_ms: what the links add to the trial's latency at each other k.
     """
-    strain, mean_ms = _own_strain(row), row.response_ms.mean
+    strain = _own_strain(row)
+    mean_ms = row.response_ms.mean
     if not mean_ms or min(added_ms, default=0.0) <= 0 or not is_upper_bound([row], "mean"):
         return strain
     # A distortion is harmless if it is small beside the smallest difference. A valid added latency
@@ -147,7 +148,8 @@ def _own_strain(row: TrialRow) -> float:
 def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     """Choose and record the rate, and return the burn-ins that the pilot has not replaced."""
     scenario = measurement.scenario
-    rates, probes = rates_of(scenario, pilot), probes_of(scenario)
+    rates = rates_of(scenario, pilot)
+    probes = probes_of(scenario)
     cold = {scenario.cluster_of(trial): trial for trial in burn_ins(scenario)}
     waits_ms = {wait.write_quorum: wait.mean_ms for wait in link_waits(scenario)}
     strains: list[float] = []

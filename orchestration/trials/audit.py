@@ -242,7 +242,8 @@ def _find_miscount(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if (share := evidence.generator_cpu_share) > BUSY_CPU_SHARE:
         return "generator-bound", Reason(Code.GENERATOR_CPU, {"share": share})
-    pause_ms, mean_ms = evidence.pause_ms or 0.0, evidence.response_ms.mean or 0.0
+    pause_ms = evidence.pause_ms or 0.0
+    mean_ms = evidence.response_ms.mean or 0.0
     if pause_ms > FOREIGN_SHARE * (pause_ms + mean_ms) and not evidence.has_think_time:
         share = pause_ms / (pause_ms + mean_ms)
         return "generator-bound", Reason(Code.CLIENT_PAUSES, {"pause_ms": pause_ms, "share": share})

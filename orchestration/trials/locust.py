@@ -81,7 +81,8 @@ def make_runner(
         on_row: Callable[[TimelineRow], None],
         on_poll: OnPoll,
     ) -> TrialResult:
-        engine, variables = scenario.engine, secret_variables(scenario, secret)
+        engine = scenario.engine
+        variables = secret_variables(scenario, secret)
         if scenario.has_plain_users:
             variables[URL_VARIABLE] = engine.sql_url(scenario.cluster, leader_url)
         locust_run = LocustRun(
@@ -355,7 +356,9 @@ def locustfile_path(scenario: str) -> Path:
 
 
 def command_line(locust_run: LocustRun) -> list[str]:
-    plan, folder, custom = locust_run.plan, locust_run.folder.resolve(), locust_run.custom
+    plan = locust_run.plan
+    folder = locust_run.folder.resolve()
+    custom = locust_run.custom
     users = (
         locust_run.processes if plan.is_open_loop else max(locust_run.users, locust_run.processes)
     )

@@ -110,7 +110,8 @@ class MachineWatch:
 
     def use(self, result: TrialResult) -> MachineUse:
         """Use of the machine in a trial's measured window; all None if unknown."""
-        start_ns, length_ns = result.window_start_ns, round(result.measured_s * NS_PER_S)
+        start_ns = result.window_start_ns
+        length_ns = round(result.measured_s * NS_PER_S)
         if not start_ns or not length_ns:
             return MachineUse()
         window = (start_ns, start_ns + length_ns)

@@ -309,7 +309,8 @@ def create_tables(scenario: Scenario, cluster: Cluster, secret: str) -> None:
 
 def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
     """Run each script twice, and raise `UsageError` with its file and line if it fails."""
-    pgbench, url = _pgbench_of(scenario, secret), cluster.leader_url
+    pgbench = _pgbench_of(scenario, secret)
+    url = cluster.leader_url
     scripts = [script for script in pgbench.scripts if script.weight]
     for is_repeat, script in product((False, True), scripts):
         exit_code, output = pgbench.run(*pgbench.load_options([script]), "--transactions=1", url)
@@ -385,7 +386,9 @@ def _command_lines(pgbench: Pgbench, script: Path, url: str) -> list[int]:
         disabled.write_bytes(b"\\if false\n" + source + b"\n\\endif\n")
         options = pgbench.load_options([Script(str(disabled), 1)])
         _, report = pgbench.run(*options, "--transactions=1", "-r", url)
-    text, position, lines = source.decode(errors="replace"), 0, []
+    text = source.decode(errors="replace")
+    position = 0
+    lines = []
     for beginning in _REPORTED_COMMAND.findall(report)[1:-1]:
         pattern = re.compile(rf"(?:^|(?<=;))[ \t]*{re.escape(beginning)}", re.MULTILINE)
         match = pattern.search(text, position)

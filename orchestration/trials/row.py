@@ -53,7 +53,8 @@ def trial_row(
     The latencies ``response_ms``, ``service_ms``, ``send_delay_ms``, ``uncorrected_ms`` and
     ``receive_delay_ms`` are of one operation, the headline; counts and rates are of all operations.
     """
-    headline, followers = scenario.headline, scenario.cluster_of(trial).followers
+    headline = scenario.headline
+    followers = scenario.cluster_of(trial).followers
     total = OperationResult.merged(result.operations.values())
     operations = _with_total(result.operations, total) if scenario.custom else result.operations
     main = operations.get(headline) or OperationResult.merged([])

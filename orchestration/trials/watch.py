@@ -78,7 +78,8 @@ class TrialWatch:
     def observations(self, result: TrialResult) -> Observations:
         """Compares the replicas, so writes must have stopped."""
         chunks = _chunks(self._cluster)  # first, since a comparison sends messages, too
-        parity, after = self._compare(), _written(self._cluster)
+        parity = self._compare()
+        after = _written(self._cluster)
         stored = after.since(self._before) if after and self._before else None
         late = self._late
         self._late = max(result.sent - stored, 0) if stored is not None else 0

@@ -73,13 +73,16 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
 
 
 def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
-    losing, forced, label = 0.0, 0.0, losing_failovers(option)
+    losing = 0.0
+    forced = 0.0
+    label = losing_failovers(option)
     if (lost := option.figure(LOST)) and lost.source is not Source.CHAOS:
         # Writes can also be lost in a restart, which is not a failover.
         failed = sum(max(seen.losing, seen.is_loss) for seen in lost.observations)
         total = sum(max(seen.failovers, 1) for seen in lost.observations)
         runs = {seen.run for seen in lost.observations}
-        losing, label = failed / total, f"{failed} of {total}\nin {count(len(runs), lost.source)}"
+        losing = failed / total
+        label = f"{failed} of {total}\nin {count(len(runs), lost.source)}"
     elif (outcome := option.outcome) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
         label = prefix + label

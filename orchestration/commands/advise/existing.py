@@ -114,7 +114,8 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
     if subject.drills and subject.cost and not origin_of(subject.cost).url:
         yield "The cost was measured on a local cluster, not on that of the drills."
     for drill in subject.drills:
-        summary, name = drill.summary, literal(drill.summary.run)
+        summary = drill.summary
+        name = literal(drill.summary.run)
         for seen in observing.of_drill(drill):
             if seen.is_loss and seen.known_k != 0:
                 lost = count(round(seen.least), "acknowledged write")

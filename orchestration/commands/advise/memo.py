@@ -60,7 +60,8 @@ def results(advice: Advice) -> Iterator[Result]:
 
 
 def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
-    policy, cluster = policy_of(option, advice), advice.existing.get(option.engine)
+    policy = policy_of(option, advice)
+    cluster = advice.existing.get(option.engine)
     runbook = runbook_of(policy)
     rehearsed = rehearsals.measured_risk(advice.rehearsed.get(option.engine, ()))
     is_benefit = option.k and not any(seen.is_loss for seen in option.observations)

@@ -102,7 +102,8 @@ class NextRuns(NamedTuple):
             custom = self.sweep.manifest.custom if self.sweep else None
             workload = workload_options(custom) if custom else {}
             return self._run("saturate", self.quorums, {**workload, **start})
-        run, summary = search.run, summarise(search)
+        run = search.run
+        summary = summarise(search)
         result = next((result for result in summary.results if result.k == k), None)
         if result and (result.limited_by or result.found in {"at-least", "unknown"}):
             return after_search.suggest(run, [result]).as_clause()
@@ -132,7 +133,8 @@ class NextRuns(NamedTuple):
         """Return a clause with another command on the cluster of the sweep, if that was local."""
         if self.sweep is None or self.sweep.manifest.cluster.place != "local":
             return f"run `quorumeter {name}` with this k"
-        manifest, engine = self.sweep.manifest, engine_of(self.sweep.manifest)
+        manifest = self.sweep.manifest
+        engine = engine_of(self.sweep.manifest)
         spec = max(
             manifest.clusters, key=lambda cluster: cluster.followers, default=manifest.cluster
         )

@@ -178,7 +178,8 @@ def _of_outages(drill: Drill, part: DrillSummary, *, has_one_k: bool) -> Iterato
     for outage in part.outages:
         # A drill knows only the longest delay of each kind, which bounds its longest downtime.
         alone = replace(part_of(part, [outage]), delays=part.delays if outage is longest else [])
-        ending, interval = _ending_of(outage), interval_of(DOWNTIME, alone)
+        ending = _ending_of(outage)
+        interval = interval_of(DOWNTIME, alone)
         if ending is Ending.SPLIT_BRAIN:
             interval = Interval(interval.least)
         quantity = DOWNTIME if is_failover_test or not outage.is_over else PAUSE

@@ -13,7 +13,8 @@ from orchestration.runs.engines import recorded_engine
 
 def policy_of(option: Option, advice: Advice) -> Policy:
     """Return the policy of the runs, raised to the engine's default if that is stronger."""
-    engine, cluster = recorded_engine(option.engine), advice.existing.get(option.engine)
+    engine = recorded_engine(option.engine)
+    cluster = advice.existing.get(option.engine)
     nouns = {"leader": engine.leader_noun, "follower": engine.follower_noun}
 
     def in_own_words(name: str) -> str:

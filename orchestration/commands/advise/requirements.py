@@ -187,7 +187,8 @@ class _Checker:
 
         The same goes for its zone, even if the test lost nothing, because other followers may lag.
         """
-        option, zones = self._option, self._advice.zones.get(self._option.engine, {})
+        option = self._option
+        zones = self._advice.zones.get(self._option.engine, {})
         if self._has_lost_in_drill:
             return _Check(MISSED, LOST_IN_DRILL)
         if 0 < option.k < leaving_zone(policy_of(option, self._advice).engine, zones, option.ack):
@@ -282,7 +283,9 @@ class _Checker:
     def _how_to_decide(self, requirement: Requirement, figure: Figure) -> Iterator[str]:
         """Yield why the limit lies within the figure, or which run would narrow it."""
         option, measured, next_runs = self._option, self._measured, self._next_runs
-        quantity, outcome, endings = requirement.quantity, option.outcome, _endings(figure)
+        quantity = requirement.quantity
+        outcome = option.outcome
+        endings = _endings(figure)
         if quantity in LATENCIES and measured.latency:
             yield next_runs.for_narrower_interval(measured.latency)
         elif quantity == RATE:

@@ -253,7 +253,8 @@ class _Selector:
         used = {part.outcomes[0].k: part for part in subject.chaos}
         is_used = False
         for outcome in run.outcomes:
-            part, newer = replace(run, outcomes=[outcome]), used.get(outcome.k)
+            part = replace(run, outcomes=[outcome])
+            newer = used.get(outcome.k)
             if newer and self._is_named:
                 clause = f"it is a second chaos run of {run.engine} at k={outcome.k}"
                 self._admits(path, Obstacle(Why.SUPERSEDED, clause, "Pass only one."))
@@ -341,7 +342,8 @@ class _Quality(NamedTuple):
 def _quality(run: CostRun) -> _Quality:
     if isinstance(run, EstimateRun):
         return _Quality(has_every_cost=True, realism=1)
-    custom, summary = run.manifest.custom, sweep_results.summarise(run)
+    custom = run.manifest.custom
+    summary = sweep_results.summarise(run)
     costs = [
         configuration.cost_ms and configuration.cost_ms.p50 is not None
         for configuration in summary.configurations
@@ -356,7 +358,9 @@ def _quality(run: CostRun) -> _Quality:
 def _why_outranked(run: CostRun, winner: CostRun, history: Sequence[Origin]) -> Obstacle:
     if elsewhere := _why_elsewhere(origin_of(run), history):
         return elsewhere
-    name, ours, theirs = origin_of(winner).run, _quality(run), _quality(winner)
+    name = origin_of(winner).run
+    ours = _quality(run)
+    theirs = _quality(winner)
     if theirs.has_every_cost and not ours.has_every_cost:
         return Obstacle(Why.OUTRANKED, f"only {name} has a clear cost for every k")
     if ours < theirs:
@@ -381,7 +385,8 @@ def _why_unfit(run: RunClusters, subject: Subject, options: Collection[str]) -> 
 
 
 def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
-    manifest, origin = search.run.manifest, origin_of(search)
+    manifest = search.run.manifest
+    origin = origin_of(search)
     if manifest.custom is None and manifest.settings.workload not in WRITES_ONLY:
         remedy = "Advice requires write throughput. Run `quorumeter saturate --workload writes`."
         return Obstacle(Why.UNUSABLE, "it measured a workload with reads", remedy)

@@ -166,7 +166,8 @@ class Campaign:
         """
         time.sleep(planned.after_s)  # under load
         self._wait_until_healthy()  # nodes may have chosen another leader meanwhile
-        old, cluster = self._leader(), self._cluster
+        old = self._leader()
+        cluster = self._cluster
         others = [node for node in cluster.nodes if node.node_id != old.node_id]
         if planned.fault == faults.SILENT_FOLLOWER:
             self.rounds.append(self._silence(others[0]))
@@ -204,7 +205,8 @@ class Campaign:
 
     def _record_promotion(self, *, is_forced: bool) -> None:
         """Add the promotion to the record of the current fault."""
-        promoted_ns, current = time.perf_counter_ns(), self.rounds[-1]
+        promoted_ns = time.perf_counter_ns()
+        current = self.rounds[-1]
         self.rounds[-1] = replace(
             current,
             led_ns=promoted_ns,

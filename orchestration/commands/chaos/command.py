@@ -70,7 +70,9 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     if request.cluster.attach_url is None:
         return make_plan(request, fresh_seed=fresh_seed)
     with _inspected(request.cluster.to_spec()) as cluster:
-        membership, quorum, info = _membership(cluster), cluster.quorum(), cluster.info()
+        membership = _membership(cluster)
+        quorum = cluster.quorum()
+        info = cluster.info()
     return make_attached_plan(request, membership, quorum, info, fresh_seed=fresh_seed)
 
 

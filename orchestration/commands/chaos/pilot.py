@@ -63,9 +63,11 @@ def measure_cpu_share(server_pids: Collection[int]) -> float:
         with suppress(psutil.Error):
             process = psutil.Process(pid)
             processes |= {process, *process.children(recursive=True)}
-    before, started_s = _cpu_times_s(processes), time.monotonic()
+    before = _cpu_times_s(processes)
+    started_s = time.monotonic()
     time.sleep(STEP_S)
-    after, elapsed_s = _cpu_times_s(before.keys()), time.monotonic() - started_s
+    after = _cpu_times_s(before.keys())
+    elapsed_s = time.monotonic() - started_s
     hardware = machine()
     cores: float = min(hardware["cores"], hardware["cpu_quota"] or math.inf)
     return sum(used_s - before[process] for process, used_s in after.items()) / elapsed_s / cores

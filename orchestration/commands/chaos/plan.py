@@ -288,7 +288,8 @@ def notes_on_defaults(request: ClusterRequest, plan: ChaosPlan) -> list[str]:
     """Return a sentence on each default in effect that differs from that of `sweep`."""
     if plan.cluster.attached:
         return []
-    notes, usual = [], request.to_spec()
+    notes = []
+    usual = request.to_spec()
     if usual.links != plan.cluster.links:
         low, high = map(exact, plan.delay_ms)
         notes.append(
@@ -341,7 +342,8 @@ def _available_faults(spec: ClusterSpec) -> list[Fault]:
 
 
 def _lagging(request: ChaosRequest, spec: ClusterSpec, quorums: Sequence[int]) -> int:
-    engine, wanted = find(spec.engine), request.lagging or 0
+    engine = find(spec.engine)
+    wanted = request.lagging or 0
     follower_failures = request.further or 0
     most = spec.followers - max(quorums) - follower_failures
     if wanted and wanted > most:
@@ -361,7 +363,8 @@ def _lagging(request: ChaosRequest, spec: ClusterSpec, quorums: Sequence[int]) -
 
 
 def _faults(text: str | None, spec: ClusterSpec) -> tuple[Fault, ...]:
-    engine, available = find(spec.engine), _available_faults(spec)
+    engine = find(spec.engine)
+    available = _available_faults(spec)
     if text is None:
         return tuple([fault for fault in DEFAULT_FAULTS if fault in available] or available)
     names = _names(text)

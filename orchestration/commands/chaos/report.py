@@ -374,7 +374,8 @@ def _method(manifest: ChaosManifest) -> Prose:
 
 def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
     plan, engine = manifest.plan, manifest.plan.engine
-    layout, followers = plan.layout, plural(engine.follower_noun)
+    layout = plan.layout
+    followers = plural(engine.follower_noun)
     zones = ""
     if any(layout.zones):
         zones = ", ".join(zone or "none" for zone in layout.zones)

@@ -208,7 +208,8 @@ def _completed(round_: Round, plan: ChaosPlan) -> Round:
 
 def _reworded(part: Part) -> Part:
     """Describe a cluster's violations from their operations, whichever version recorded them."""
-    witness, reason = msgspec.convert(part.witness, list[Operation]), part.reason
+    witness = msgspec.convert(part.witness, list[Operation])
+    reason = part.reason
     if len(witness) == 1:
         reason = unwritten(witness[0])
     elif witness and part.model == "session":

@@ -42,7 +42,9 @@ def failover(
     is_json: bool,
 ) -> int:
     """Promote a node and test it with a write; exit code 2 if it did not acknowledge that write."""
-    console, result, problem = make_console(stderr=is_json), None, ""
+    console = make_console(stderr=is_json)
+    result = None
+    problem = ""
     with _administer(urls) as cluster, SignalGuard():
         plan = cluster.plan_failover(FailoverRequest(target=to, quorum=quorum, is_forced=force))
         print_candidates(console, plan.nodes)
@@ -99,7 +101,8 @@ def _print_result(console: Console, result: FailoverResult) -> None:
 
 def watch(urls: Sequence[str], after_s: float, *, is_once: bool) -> int:
     """Promote a node whenever no leader was seen for ``after_s``, until a stop signal."""
-    watcher, seen_s = _Watcher(), time.monotonic()
+    watcher = _Watcher()
+    seen_s = time.monotonic()
     with _administer(urls) as cluster, SignalGuard():
         while not (is_once and watcher.has_promoted):
             try:

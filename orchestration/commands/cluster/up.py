@@ -53,7 +53,8 @@ def up(
 
 
 def _spec_of(request: ClusterRequest, port: int | None, data_dir: Path | None) -> ClusterSpec:
-    engine, spec = request.selected_engine, request.to_spec()
+    engine = request.selected_engine
+    spec = request.to_spec()
     if spec.place != "local":
         if port is not None or data_dir is not None:
             raise UsageError(

@@ -56,7 +56,8 @@ def compare(
             raise UsageError("--noise applies only to sweeps. For drills, use --margin.")
         compare_drills = drills.compare if run_type == DRILL else rehearsals.compare
         drill_comparison, page = compare_drills(base_dir, new_dir, margin_percent)
-        content, status = to_json(drill_comparison), drill_comparison.exit_code
+        content = to_json(drill_comparison)
+        status = drill_comparison.exit_code
     else:
         base, new = read(base_dir), read(new_dir)
         floor, notes = _calibration(noise_path, (base_dir, new_dir), base, new)

@@ -93,7 +93,8 @@ def compare(
 
 
 def _identity(run: records.DrillRun) -> Identity:
-    plan, later = run.manifest.plan, (setting.revealed for setting in run.events(records.Setting))
+    plan = run.manifest.plan
+    later = (setting.revealed for setting in run.events(records.Setting))
     return identify(find(plan.engine), plan.url, run.manifest.revealed, later)
 
 

@@ -76,7 +76,8 @@ METHOD = (
 
 
 def document(comparison: Comparison, base: Run, new: Run) -> Document:
-    rows, main = comparison.rows, _main_rows(comparison)
+    rows = comparison.rows
+    main = _main_rows(comparison)
     runs = {"BASE": base, "NEW": new}
     footnote = "\n".join(f"{name}: {wording.footnote(run)}" for name, run in runs.items())
     changed = [row for row in rows if row.metric.verdict in WORSE + BETTER]

@@ -113,7 +113,8 @@ class Application:
         tasks_since_ns, task_requests = 0, 0
         for line in attribute_exceptions(self._run.requests()):
             if isinstance(line, Response):
-                first, has_worked = first or line, has_worked or not line.error
+                first = first or line
+                has_worked = has_worked or not line.error
                 if line is first or (has_worked and not task_requests):
                     tasks_since_ns = min(line.end_ns, first.end_ns + LONGEST_SETUP_NS)
                 if not line.is_setup:

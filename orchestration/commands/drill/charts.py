@@ -86,7 +86,8 @@ def _draw_requests(
     axes: "Axes", app: ApplicationResult, edges: Sequence[float], step_s: float
 ) -> None:
     """Rare requests get longer steps, because each would otherwise be a spike that hides others."""
-    steps, requests = len(app.succeeded), sum(app.succeeded) + sum(app.failed)
+    steps = len(app.succeeded)
+    requests = sum(app.succeeded) + sum(app.failed)
     merged_steps = math.ceil(REQUESTS_PER_STEP * steps / max(requests, 1))
     bounds = [*range(0, steps, merged_steps), steps]
     merged_edges = [edges[bound] for bound in bounds]

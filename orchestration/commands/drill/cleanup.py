@@ -147,7 +147,8 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
 
 def _replay(run: DrillRun) -> tuple[table.Outcomes, OutageTracker, list[Attempt]]:
     """Return the outcomes, the outages, and the writes that were in flight at the end."""
-    outcomes, tracker = table.Outcomes(), OutageTracker(run.manifest.plan.interval_ns)
+    outcomes = table.Outcomes()
+    tracker = OutageTracker(run.manifest.plan.interval_ns)
     unanswered: list[Attempt] = []
     end_ns = 0
     for attempt in run.attempts():

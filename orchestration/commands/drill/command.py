@@ -115,7 +115,8 @@ def resume(
     folder: Path, output: OutputOptions, password_file: Path | None, url: str | None = None
 ) -> int:
     """Make the final check of a drill that could not make it, and report again."""
-    folder, own_table = folder.resolve(), ""
+    folder = folder.resolve()
+    own_table = ""
     try:
         run = _read_original(folder)
         own_table = run.manifest.plan.table

@@ -183,7 +183,9 @@ class Monitor:
                     self._run.add(reading.result())
 
     def _run_round(self, number: int) -> None:
-        writers, settle_s, before_ns = self._writers, self._plan.settle_s, self._last_outage_ns()
+        writers = self._writers
+        settle_s = self._plan.settle_s
+        before_ns = self._last_outage_ns()
         self.say(f"Round {number} of {self._plan.times}: running the trigger.")
         run_trigger(self._run, number, self._probe.secret, self.now_ns, self._wait_in_round)
         self.say("The trigger has finished.")
@@ -234,7 +236,8 @@ class Monitor:
         """Whether writes have been succeeding for a while, even if in a split brain."""
         if self._writers.is_down:
             return False
-        last_ack_ns, end_ns = self._tracker.last_ack_ns, self._last_outage_ns()
+        last_ack_ns = self._tracker.last_ack_ns
+        end_ns = self._last_outage_ns()
         return not end_ns or last_ack_ns - end_ns >= CHECK_AFTER_NS
 
     def _say_once(self, subject: object, text: str) -> None:

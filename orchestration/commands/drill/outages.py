@@ -102,7 +102,8 @@ class OutageTracker:
 
     def add(self, attempt: Attempt) -> None:
         """Take the next write, in the order in which writes ended."""
-        server, at_ns = attempt.node or "", attempt.end_ns
+        server = attempt.node or ""
+        at_ns = attempt.end_ns
         self._paused_ns += attempt.paused_ns
         if not attempt.is_ok:
             # Connections that stay on a former leader say nothing about the current one.

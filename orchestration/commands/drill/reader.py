@@ -145,7 +145,8 @@ class Reader:
     def _read(self, turn: _Turn, session: Session) -> None:
         with self._lock:
             # They stay in the queue, so that they count if the read fails or never returns.
-            sent_ns, new_writes = self._now_ns(), len(turn.unread)
+            sent_ns = self._now_ns()
+            new_writes = len(turn.unread)
             numbers = [*turn.missed, *(write.key for write in turn.unread)] or [table.MARKER]
         present = table.read(session, min(numbers), max(numbers) + 1)
         with self._lock:

@@ -179,7 +179,8 @@ class Recovery:
         """The result so far; None unless a request succeeded before the first fault."""
         if not self._has_worked:
             return None
-        hanging_names, hanging_kinds = self._hanging(), dict[str, int]()
+        hanging_names = self._hanging()
+        hanging_kinds = dict[str, int]()
         for name, sent_ns in hanging_names.items():
             kind = self._kinds.kind_of(name)
             hanging_kinds[kind] = min(sent_ns, hanging_kinds.get(kind, sent_ns))

@@ -272,7 +272,8 @@ def _worst_outages(summary: DrillSummary) -> Table:
         by_harm = sorted(shown, key=lambda outage: (outage.lost or 0, outage.downtime_s))
         by_length = sorted(shown, key=lambda outage: outage.downtime_s)
         worst = [*by_harm[-MAX_ROWS // 2 :], *by_length[-MAX_ROWS // 2 :]]
-        shown, heading = [outage for outage in shown if outage in worst], "worst outages"
+        shown = [outage for outage in shown if outage in worst]
+        heading = "worst outages"
     return Table(columns=_outage_columns(heading, shown, is_verified=summary.is_verified))
 
 

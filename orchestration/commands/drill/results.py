@@ -63,7 +63,8 @@ def summarise(run: DrillRun) -> DrillSummary:
     manifest, plan = run.manifest, run.manifest.plan
     # The drill may still be running, so no check must be newer than the history that is read.
     check_count = sum(1 for _ in run.events(Check))
-    tracker, delays = OutageTracker(plan.interval_ns), Delays()
+    tracker = OutageTracker(plan.interval_ns)
+    delays = Delays()
     attempts = end_ns = paused_ns = longest_pause_ns = longest_gap_ns = 0
     for attempt in run.attempts():
         if tracker.last_ack_ns:
@@ -170,8 +171,11 @@ def _empty_timeline(end_ns: int, interval_ns: int) -> Timeline:
 def _count_writes(
     summary: DrillSummary, attempts: Iterable[Attempt], tracker: OutageTracker, checks: Checks
 ) -> None:
-    causes, symptoms = Causes(tracker.outages), Symptoms(tracker.outages, tracker.interval_ns)
-    timeline, errors, losses = summary.timeline, summary.errors, dict[int, _Loss]()
+    causes = Causes(tracker.outages)
+    symptoms = Symptoms(tracker.outages, tracker.interval_ns)
+    timeline = summary.timeline
+    errors = summary.errors
+    losses = dict[int, _Loss]()
     survivor_ns = None
     step_ns = round(timeline.step_s * NS_PER_S)
     for attempt in attempts:

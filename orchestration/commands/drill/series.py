@@ -301,7 +301,9 @@ class Series:
 
     def result(self, now_ns: int, baseline_end_ns: int, hung_ns: int | None) -> RequestResult:
         """``hung_ns`` is when the oldest request was sent that still hangs, if one does."""
-        gaps, state, slowest_ns = copy(self._gaps), self._state(now_ns), self._slowest_ns
+        gaps = copy(self._gaps)
+        state = self._state(now_ns)
+        slowest_ns = self._slowest_ns
         failing_share = None
         if self._episode and state == "failing":
             outcomes = self._episode.outcomes

@@ -36,7 +36,8 @@ def in_background(work: Callable[[], T]) -> Future[T]:
 
 def call_with_timeout(limit_s: float, work: Callable[[], T]) -> T:
     """Call a function with a time limit. Ctrl-C works meanwhile, also on Windows."""
-    future, deadline_s = in_background(work), time.monotonic() + limit_s
+    future = in_background(work)
+    deadline_s = time.monotonic() + limit_s
     while not wait([future], POLL_S).done:
         if time.monotonic() > deadline_s:
             detail = f"the server did not respond within {limit_s:g} s"
@@ -116,7 +117,8 @@ class Outcomes:
 
     def check(self, session: Session, *, is_final: bool = False) -> Check:
         """Read the whole table. Writes that end meanwhile are left to the next check."""
-        at_ns, codes = self._end_ns, bytes(self._codes)
+        at_ns = self._end_ns
+        codes = bytes(self._codes)
         lost: Ranges = []
         committed: Ranges = []
         ok, unknown = _CODES.values()

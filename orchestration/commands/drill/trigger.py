@@ -28,7 +28,8 @@ def run_trigger(
     Raises:
         QuorumeterError: The command failed, or had to be stopped.
     """
-    plan, log = run.manifest.plan, _log_path(run, number)
+    plan = run.manifest.plan
+    log = _log_path(run, number)
     with tempfile.TemporaryFile("a+b") as output:
         start_ns = now_ns()
         child = user_command.start(plan.trigger, {ROUND_VARIABLE: str(number)}, output)

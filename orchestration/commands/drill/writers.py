@@ -154,7 +154,8 @@ class Writers:
 
     def _serve(self, login: Pending) -> None:
         """Open a connection, and write on it for as long as it belongs in the pool."""
-        pending, inbox = login, Inbox()
+        pending = login
+        inbox = Inbox()
         session = None
         try:
             session = self._probe.connect_as_application()
@@ -264,7 +265,8 @@ class Writers:
         return not self._is_stopping and self._pool.has_room(server)
 
     def _record(self, pending: Pending, error: ProbeError | None) -> None:
-        now_ns, leader = self._clock.tick(), self.tracker.server
+        now_ns = self._clock.tick()
+        leader = self.tracker.server
         # The silence after the last write of the drill must not look like an outage.
         is_in_time = pending.server == leader and not self._is_down(now_ns)
         if not self._is_stopping or (not error and (is_in_time or self._is_down(self._end_ns))):

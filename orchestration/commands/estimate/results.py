@@ -196,10 +196,8 @@ def estimate_costs(observed: Waits, names: Sequence[str], ack: str, activity: Ac
     # Rank per commit, because a shared link or the primary makes standbys slow at the same time.
     for k, kth in enumerate(np.argsort(observed.wait_s, axis=0, kind="stable"), 1):
         ((last, times),) = Counter(kth.tolist()).most_common(1)
-        wait_s, hangs = (
-            observed.wait_s[kth, np.arange(flushes)],
-            k > observed.is_hanging.count(False),
-        )
+        wait_s = observed.wait_s[kth, np.arange(flushes)]
+        hangs = k > observed.is_hanging.count(False)
         quorums.append(
             EstimatedCost(
                 k=k,

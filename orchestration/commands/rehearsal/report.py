@@ -47,7 +47,8 @@ _METHOD: Final = (
 
 
 def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
-    engine, faults = find(summary.engine), summary.faults
+    engine = find(summary.engine)
+    faults = summary.faults
     version = next((fault.drill.version for fault in faults if fault.drill), engine.name)
     footnote = (
         f"Rehearsed on a local cluster of {version} with "

@@ -79,7 +79,8 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
             for requirement in run.manifest.plan.requirements
         ]
         return FaultResult(fault=fault, outcome="not-tested", requirements=untested)
-    record, drill_run = run.records[fault], drill_of(run, fault)
+    record = run.records[fault]
+    drill_run = drill_of(run, fault)
     drill = drill_results.summarise(drill_run)
     outage = max(drill.outages, key=lambda outage: outage.downtime_s, default=None)
     result = FaultResult(
@@ -121,7 +122,8 @@ def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Read
     troubled: list[Response] = []
     reads = (line for line in lines if isinstance(line, Response) and is_read(line.name))
     for line in reads:
-        kind, waited_ns = without_ids(line.name), min(line.end_ns, end_ns) - line.start_ns
+        kind = without_ids(line.name)
+        waited_ns = min(line.end_ns, end_ns) - line.start_ns
         if line.end_ns < start_ns:
             if line.error:
                 usual_errors.add((kind, line.error))

@@ -96,11 +96,13 @@ class Watch:
     def go_through(self, fault: Fault) -> Connections:
         address, monitor = self.deployment.address, self.monitor
         before = address.open_connections()
-        start_ns, end_s = monitor.now_ns(), time.monotonic() + self.plan.fault_s
+        start_ns = monitor.now_ns()
+        end_s = time.monotonic() + self.plan.fault_s
         demand = self.load.steady_demand() if fault == "no-quorum" else nullcontext()
         with self.deployment.under(fault), demand:
             monitor.wait(lambda: False, max(end_s - time.monotonic(), MIN_EXPOSURE_S))
-            during, accepted = address.open_connections(), address.accepted
+            during = address.open_connections()
+            accepted = address.accepted
         self.run.add(
             Round(number=1, start_ns=start_ns, end_ns=monitor.now_ns(), exit_code=0, output_file="")
         )

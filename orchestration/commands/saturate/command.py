@@ -124,7 +124,8 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
 
 def _example(scenario: Scenario, goal: Goal) -> str:
     """Return how long an ordinary search takes, which is far less than the longest one."""
-    trials, confirming = trials_to_find(goal.search, EXAMPLE_RATE_PER_S), goal.search.confirm
+    trials = trials_to_find(goal.search, EXAMPLE_RATE_PER_S)
+    confirming = goal.search.confirm
     duration_s = _duration_s(scenario, goal, confirming=confirming, searching=trials - confirming)
     return (
         f"If every k sustains {exact(EXAMPLE_RATE_PER_S)} requests/s, the search needs "
@@ -181,7 +182,8 @@ def _find(goal: Goal, measurement: Measurement, attempts: Mapping[int, list[Atte
 
 
 def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], step: Next) -> None:
-    scenario, rate_per_s = measurement.scenario, goal.search.rate_per_s(step.rung)
+    scenario = measurement.scenario
+    rate_per_s = goal.search.rate_per_s(step.rung)
     is_search = step.purpose == "search"
     trial = PlannedTrial(
         block=len(attempts),

@@ -382,7 +382,9 @@ def _subject(summary: SaturationSummary) -> QuorumResult | None:
 
 def title(summary: SaturationSummary) -> str:
     """Return the main finding without a period."""
-    result, objective, unit = _subject(summary), _objective(summary), summary.rate_unit
+    result = _subject(summary)
+    objective = _objective(summary)
+    unit = summary.rate_unit
     if result is None:
         return f"The highest rate that meets {objective} is unknown"
     followers = count(result.k, recorded_engine(summary.engine).follower_noun)
@@ -402,7 +404,8 @@ def _is_lower_bound(result: QuorumResult) -> bool:
 
 
 def _headline(summary: SaturationSummary) -> str:
-    result, base = _subject(summary), summary.results[0]
+    result = _subject(summary)
+    base = summary.results[0]
     if result is None or result.share_is != "exact" or result.limited_by or base.limited_by:
         return f"{title(summary)}."
     if effect_on_rate(result, base) == "noisy":

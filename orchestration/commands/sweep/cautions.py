@@ -175,7 +175,8 @@ def _has_stalled(configuration: Configuration) -> bool:
 def _conditions(
     run: Run, configurations: Sequence[Configuration], summary: Summary
 ) -> Iterator[Caution]:
-    manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
+    manifest = run.manifest
+    is_attached = wording.is_attached(run.manifest)
     if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
     if counts := [

@@ -111,7 +111,8 @@ def _draw_series(
         if name in configuration.shown_ms
     ]
     has_room = all(len(marked(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
-    is_above, top = name == "p99", axes.get_ylim()[1]
+    is_above = name == "p99"
+    top = axes.get_ylim()[1]
     for configuration, shown in points:
         height = min(shown.value, top)
         shape = "^" if shown.value > top else marker
@@ -191,7 +192,9 @@ def _draw_prediction(
 def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     """Label each k with its meaning, or with the zone that it waits for."""
     trials = {row.k: row for row in run.rows}
-    ks, followers, engine = sorted(trials), run.manifest.followers, wording.engine_of(run.manifest)
+    ks = sorted(trials)
+    followers = run.manifest.followers
+    engine = wording.engine_of(run.manifest)
     margin = max(0.0, (3 - len(ks)) / 2)
     axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
@@ -201,7 +204,8 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
         names = {k: _client_settings(run, k) for k in ks}
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}
     if engine.axis == "size":
-        label, names = "write quorum k", {k: count(2 * k + 1, "member") for k in ks}
+        label = "write quorum k"
+        names = {k: count(2 * k + 1, "member") for k in ks}
     elif any(zones.values()) and len(ks) <= MANY_KS:
         label += ", and the zone of the last"
         names = zones | {0: "(none)"}

@@ -80,7 +80,8 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     main = main_configuration(configurations, run.manifest)
     if main is None:
         return "The run ended before it had a result", ""
-    baseline, engine = same_except_k(configurations, main)[0], wording.engine_of(run.manifest)
+    baseline = same_except_k(configurations, main)[0]
+    engine = wording.engine_of(run.manifest)
     labels = [f"k={main.k}"]
     if engine.axis == "size":
         labels.append(f"{2 * main.k + 1} members")
@@ -115,7 +116,9 @@ def _latency(
     *,
     was_run: bool,
 ) -> str:
-    new, old, cost = main.shown_ms.get("mean"), baseline.shown_ms.get("mean"), main.shown_cost_ms
+    new = main.shown_ms.get("mean")
+    old = baseline.shown_ms.get("mean")
+    cost = main.shown_cost_ms
     if new is None:
         return f"No latency could be measured when {action}"
     decimals = latency_decimals(shown.value for shown in (new, old) if shown)

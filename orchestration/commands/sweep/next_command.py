@@ -52,7 +52,8 @@ def suggest(
     cores = causes.usable_cores(run.manifest.machine)
     delay = causes.separating_delay(run.manifest.cluster, run.rows, cores)
     most_per_s = _highest_rate_with(delay, run) if delay else math.inf
-    change, options = "", dict[str, object]()
+    change = ""
+    options = dict[str, object]()
     if (run.rows[0].rate or 0.0) > most_per_s or causes.is_load_too_high(run.rows, cores):
         quiet_per_s = min(most_per_s, _quiet_rate(run, configurations))
         change, options = _lower_load(run, quiet_per_s, needs_p99=needs_p99)
@@ -109,7 +110,9 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     # The seed workload takes its settings from the environment, and has no fixed rate.
     if (words := repeatable(command, "sweep")) and run.manifest.settings.workload != "seed":
         return words
-    manifest, first, engine = run.manifest, run.rows[0], wording.engine_of(run.manifest)
+    manifest = run.manifest
+    first = run.rows[0]
+    engine = wording.engine_of(run.manifest)
     delay = shell.value_of(command, "--delay")
     if {*first.links} <= {*(same_links(1, first.delay_ms) if first.delay_ms else ())}:
         delay = ""

@@ -76,7 +76,8 @@ def _why_unchecked(run: Run) -> str:
 
 def _describe_match(run: Run, trials: Sequence[TrialRow]) -> str:
     engine = wording.engine_of(run.manifest)
-    who, when = _compared(trials, engine.follower_noun), _after(len(trials), len(trials), "trial")
+    who = _compared(trials, engine.follower_noun)
+    when = _after(len(trials), len(trials), "trial")
     if not _compares_keys(run):
         why = "the workload has its own" if _has_own_data(run) else "that requires --follower"
         return (

@@ -32,7 +32,8 @@ def guarantees_in(trial: TrialRow, engine: Engine) -> Guarantees:
 
 def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     """Return a paragraph each on durability and availability, and warnings about zones."""
-    engine, setting = engine_of(run.manifest), trial.quorum_setting
+    engine = engine_of(run.manifest)
+    setting = trial.quorum_setting
     guaranteed = guarantees_in(trial, engine)
     durability = _durability(guaranteed, ack, engine, run.manifest.revealed.manager)
     availability = _availability(guaranteed, trial, engine)

@@ -36,7 +36,8 @@ MEASURES: Final = {"ms": "Latency", "/s": "Throughput", "%": "Error rate"}
 
 
 def document(run: Run, summary: Summary) -> Document:
-    manifest, noun = run.manifest, wording.request_noun(run.manifest)
+    manifest = run.manifest
+    noun = wording.request_noun(run.manifest)
     configurations = (
         requests.with_rare_names_pooled(run, summary.configurations)
         if manifest.custom
@@ -126,7 +127,8 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
         yield Result(f"Added by {main.ack}", f"{added} ms at k={main.k}")
     for outcome in summary.thresholds:
         word = "FAILED" if outcome.status == "breached" else outcome.status
-        value, verdict = threshold_results.finding(outcome), f"{word}: {literal(outcome.text)}"
+        value = threshold_results.finding(outcome)
+        verdict = f"{word}: {literal(outcome.text)}"
         yield Result(
             MEASURES[outcome.unit], literal(value), verdict, sections.TONES[outcome.status]
         )

@@ -81,9 +81,13 @@ def serve(
         )
         if custom is not None:
             prepare(custom, workload.init_file, target)
-        cluster, controller, engine = target.cluster, target.controller, find(target.spec.engine)
-        port, secret = _free_port(host, web_port), secrets.token_urlsafe(16) if web_host else ""
-        key, url = secrets.token_hex(16), f"http://{HOST if host == EVERYWHERE else host}:{port}"
+        cluster = target.cluster
+        controller = target.controller
+        engine = find(target.spec.engine)
+        port = _free_port(host, web_port)
+        secret = secrets.token_urlsafe(16) if web_host else ""
+        key = secrets.token_hex(16)
+        url = f"http://{HOST if host == EVERYWHERE else host}:{port}"
         client = httpx.Client(
             base_url=url, headers={"Authorization": key}, trust_env=False, timeout=STEER_TIMEOUT_S
         )
@@ -107,7 +111,8 @@ def serve(
         command = locust_command(custom, target, host, port)
         variables = {live.KEY_VARIABLE: key, live.SECRET_VARIABLE: secret}
         variables |= load_variables(custom, target)
-        log_path, threads = folder / "locust.log", stack.enter_context(ThreadPoolExecutor())
+        log_path = folder / "locust.log"
+        threads = stack.enter_context(ThreadPoolExecutor())
         with guard.held():
             locust = processes.spawn(
                 command, locust_environment(folder) | variables, log_path, has_pipes=True

@@ -84,7 +84,8 @@ class Controller:
         return self._view
 
     def _poll(self) -> View:
-        cluster, status = self._cluster, self._refresh()
+        cluster = self._cluster
+        status = self._refresh()
         view = View(
             cards=[self._card(node) for node in status.nodes],
             leader_url=status.leader_url,
@@ -132,13 +133,15 @@ class Controller:
     def _promotions_for(self, node: NodeStatus) -> list[str]:
         """Offer to promote a follower, or else to replace a leader that is down."""
         if self.promotes_by_name:
-            action, is_offered = "lead", not node.is_leader and node.state not in REPAIRS
+            action = "lead"
+            is_offered = not node.is_leader and node.state not in REPAIRS
         else:
             is_manual = (
                 isinstance(self._cluster, Promotes) and OWN_RULE not in self._engine.promotes
             )
             is_down = node.state in REPAIRS and node.url == self._cluster.leader_url
-            action, is_offered = "replace", is_manual and is_down
+            action = "replace"
+            is_offered = is_manual and is_down
         if not is_offered:
             return []
         if self._refused == Click(action, node.name):
@@ -231,7 +234,8 @@ class Controller:
             )
 
     def _repair(self, state: NodeState) -> None:
-        status, cluster = self._refresh(), self._cluster
+        status = self._refresh()
+        cluster = self._cluster
         names = [node.name for node in status.nodes if node.state == state]
         names = [name for name in names if name in self._faulted]
         needs_leader = state == NodeState.KILLED and names and not status.can_start_nodes

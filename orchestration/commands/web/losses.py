@@ -62,7 +62,8 @@ class Ledger(Generic[C]):
         spans = self._before(failover)
         ceiling = spans[0].last if spans else 0
         for span in spans:
-            low, high = max(span.first, failover.kept), min(span.last, ceiling)
+            low = max(span.first, failover.kept)
+            high = min(span.last, ceiling)
             if high > low:
                 # The load is constant within a span, so time is proportional to position.
                 step_s = (span.to_s - span.from_s) / (span.last - span.first)

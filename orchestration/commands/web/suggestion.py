@@ -50,7 +50,8 @@ def custom_options(custom: CustomWorkload | None, init_file: Path | None) -> lis
     """
     if custom is None:
         return []
-    path, folder = Path(custom.path), Path.cwd()
+    path = Path(custom.path)
+    folder = Path.cwd()
     options = workload_options(custom) | {
         "-f": str(path.relative_to(folder) if path.is_relative_to(folder) else path),
         "--host": "URL" if has_password(custom.host) else custom.host,
@@ -99,7 +100,8 @@ class Sweep:
             return [*self.delay_option, *model]
         if is_attached or not view.delays:
             return []
-        delays, zones = view.delays, [card.zone for card in view.cards[1:]]
+        delays = view.delays
+        zones = [card.zone for card in view.cards[1:]]
         if view.delays != self.first_delays and any(zones) and "," not in delays:
             # A button sets one range for all links, but the nodes stay in their zones.
             delays = ",".join(f"{zone}={delays}" if zone else delays for zone in zones)

@@ -55,7 +55,8 @@ def _open(
     request: ClusterRequest, context: ClusterContext, stack: ExitStack, own_workload: str
 ) -> Target:
     spec, _, only_quorums = resolve_cluster(request)
-    engine, is_attached = find(spec.engine), spec.attached is not None
+    engine = find(spec.engine)
+    is_attached = spec.attached is not None
     if only_quorums or (request.quorum_command and engine.quorum_is_of == "client"):
         option = "--set-quorum" if request.quorum_command else "--ack"
         raise UsageError(

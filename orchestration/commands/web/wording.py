@@ -21,9 +21,13 @@ class Status(NamedTuple):
 
 def status_of(view: View, engine: Engine) -> Status:
     leader, follower = engine.leader_noun, engine.follower_noun
-    k, followers, reachable = view.k, len(view.cards) - 1, len(view.reachable)
+    k = view.k
+    followers = len(view.cards) - 1
+    reachable = len(view.reachable)
     if setting := view.quorum_setting:
-        k, followers, reachable = setting.k, len(setting.names), len(setting.names)
+        k = setting.k
+        followers = len(setting.names)
+        reachable = len(setting.names)
         follower = f"synchronous {follower}"
     if view.leader is None:
         return Status(
@@ -144,7 +148,8 @@ def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, 
     tone: Tone
     if lost:
         verb = "was" if lost == 1 else "were"
-        tone, effect = "lost", f"At least {count(lost, 'acknowledged write')} {verb} lost."
+        tone = "lost"
+        effect = f"At least {count(lost, 'acknowledged write')} {verb} lost."
     elif failover.is_forced:
         tone, effect = "at-risk", "Acknowledged writes may have been lost."
     elif failover.kept is None:

@@ -41,7 +41,8 @@ class SupervisedBackground(Background):
     def start(
         cls, state: StateFile, spec: ClusterSpec, context: ClusterContext, owner: ProcessMark | None
     ) -> Self:
-        background, log_path = cls(state, spec), state.log_dir / "supervisor.log"
+        background = cls(state, spec)
+        log_path = state.log_dir / "supervisor.log"
         state.log_dir.mkdir(parents=True, exist_ok=True)
         try:
             with context.held():

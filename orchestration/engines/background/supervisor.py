@@ -143,7 +143,8 @@ class Supervisor:
 
     def _serve(self, connection: socket.socket) -> None:
         channel: Channel[Call] = Channel.over_socket(connection, Call)
-        token, is_borrower = self._record.token.encode(), False
+        token = self._record.token.encode()
+        is_borrower = False
         with channel, suppress(ChannelError, TimeoutError):
             call = channel.receive(FIRST_CALL_TIMEOUT_S)
             while hmac.compare_digest(call.token.encode(), token):

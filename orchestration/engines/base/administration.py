@@ -156,7 +156,8 @@ class ClusterAdministration(Administration):
         self._check_quorum(request.quorum, status)
         if OWN_RULE in self._engine.promotes and not status.leader_url and request.target is None:
             status = self._wait_for_election()
-        leader, target = _working_leader(status), _named(request.target, status)
+        leader = _working_leader(status)
+        target = _named(request.target, status)
         explanation: list[str] = []
         decision: NothingToDo | Refusal | Proposal
         if leader is not None and target in {None, leader}:
@@ -296,7 +297,8 @@ class ClusterAdministration(Administration):
         old_url: str,
         risk: str,
     ) -> FailoverResult:
-        cluster, k = for_failovers(self._cluster), _next_quorum(planned, request)
+        cluster = for_failovers(self._cluster)
+        k = _next_quorum(planned, request)
         is_switchover = _working_leader(planned) is not None
         with self._locked():
             if cluster.leader_url != old_url or _summary(status_of(self._cluster)) != _summary(

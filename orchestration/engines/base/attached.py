@@ -215,7 +215,8 @@ class AttachedCluster(BaseCluster):
         """
         if self._counted is not None:
             return self._counted
-        replicas, wanted = self.replicas() or [], self.location.replica_names
+        replicas = self.replicas() or []
+        wanted = self.location.replica_names
         names = [replica.name for replica in replicas]
         if unknown := [name for name in wanted if name not in names]:
             noun = self.engine.follower_noun
@@ -247,7 +248,8 @@ class AttachedCluster(BaseCluster):
         return " ".join(filter(None, parts))
 
     def _describe_replicas(self, quorum: Quorum) -> list[str]:
-        counted, nouns = self.counted(), plural(self.engine.follower_noun).capitalize()
+        counted = self.counted()
+        nouns = plural(self.engine.follower_noun).capitalize()
         sentences = [f"{nouns} that count toward k: {', '.join(counted) or quorum.followers}."]
         for name, why_unfit in self.replicas() or ():
             if why_unfit and name in counted:
@@ -418,7 +420,8 @@ class AttachedCluster(BaseCluster):
         try:
             steps = self.cleanup_steps(setting)
         except ClusterError as problem:
-            problems, steps = [str(problem)], []
+            problems = [str(problem)]
+            steps = []
         for step in steps:
             try:
                 step()

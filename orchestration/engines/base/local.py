@@ -506,7 +506,8 @@ class ElectingCluster(LocalCluster):
         return self.has_leader(node.url for node in nodes if not node.process_state)
 
     def status(self) -> ClusterStatus:
-        is_elected, status = self._find_elected(), super().status()
+        is_elected = self._find_elected()
+        status = super().status()
         if is_elected:
             return status
         # During an election, the former leader may respond although it no longer leads.

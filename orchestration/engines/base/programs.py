@@ -135,7 +135,8 @@ def availability(engine: Engine) -> Availability:
         return Availability(why_not=str(problem))
     if why := engine.missing_client():
         return Availability(str(program), why_not=why)
-    version, oldest = version_of(program), engine.program.oldest
+    version = version_of(program)
+    oldest = engine.program.oldest
     if version and oldest and _numbers(version) < _numbers(oldest):
         why = f"{program} is version {version}, but {oldest} or later is required. Upgrade it."
         return Availability(str(program), version, why)

@@ -178,7 +178,8 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
                 f"{self.leader_url} has an active alarm: {', '.join(alarms)}. Resolve it before "
                 "measuring."
             )
-        used, quota = int(status.get("dbSize", 0)), self._quota()
+        used = int(status.get("dbSize", 0))
+        quota = self._quota()
         if quota and used + self.context.planned_bytes > quota:
             raise ClusterError(
                 f"{self.leader_url} uses {used:,} of {quota:,} bytes (quota-backend-bytes), "
@@ -193,7 +194,8 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 
     def quorum(self) -> Quorum:
         """The followers that a majority needs besides the leader; learners have no vote."""
-        status, members = self._status(self.leader_url), self._members()
+        status = self._status(self.leader_url)
+        members = self._members()
         if (leader := status.get("leader")) != status["header"]["member_id"]:
             urls = [
                 url for member in members if member["ID"] == leader for url in member["clientURLs"]

@@ -136,7 +136,8 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
     def _set_delays(self, delays: Delays) -> None:
         url, setting = self._leader_url, self._original_setting
         if setting is not None:
-            start_id, recorded = self._control.health(url).start_id, _delays_in(setting).get(url)
+            start_id = self._control.health(url).start_id
+            recorded = _delays_in(setting).get(url)
             if recorded is None or recorded.start_id != start_id:
                 original = _OriginalDelays(start_id, self._control.delays(url))
                 self._record_setting(setting | {url: msgspec.json.encode(original).decode()})

@@ -190,7 +190,8 @@ class KvCluster(BaseCluster):
             raise ClusterError(
                 "No follower can be promoted, because no reachable follower has data."
             )
-        chosen, by_itself = urls[most], [most] if rule == "most-received" else []
+        chosen = urls[most]
+        by_itself = [most] if rule == "most-received" else []
         is_forced = rule == FORCED or self._control.status(chosen).get("floor") == 0
         self._control.promote(
             chosen, write_quorum=None, force=is_forced or rule != "quorum", members=by_itself

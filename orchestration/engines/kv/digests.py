@@ -175,7 +175,8 @@ def _has_digests(replicas: Replicas) -> bool:
 
 
 def _compare_digests(replicas: Replicas, known_url: str, url: str) -> ReplicaParity:
-    leader, follower = replicas.leader_digest(), replicas.digest(known_url, url)
+    leader = replicas.leader_digest()
+    follower = replicas.digest(known_url, url)
     pairs = enumerate(zip_longest(leader.buckets, follower.buckets))
     differing = [bucket for bucket, (expected, actual) in pairs if expected != actual]
     if not differing:

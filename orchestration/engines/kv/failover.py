@@ -33,9 +33,11 @@ from orchestration.text import count, ms, series
 
 
 def plan(control: NodeClient, view: ClusterView, request: FailoverRequest) -> FailoverPlan:
-    target, force = _target(view, request.target), request.is_forced
+    target = _target(view, request.target)
+    force = request.is_forced
     preview = promotion.preview(control, view, target, request.quorum, force=force)
-    nodes, document = node_table(view, target), {**asdict(view), **asdict(preview)}
+    nodes = node_table(view, target)
+    document = {**asdict(view), **asdict(preview)}
     if target is not None and target is view.leader:
         reason = (
             f"Node {target.node_id} is already the leader (epoch {target.epoch}), so there is "

@@ -102,7 +102,8 @@ def inspect(control: NodeClient, urls: Sequence[str]) -> ClusterView:
     silent: dict[str, str] = {}
     refused = ""
     seed_urls = tuple(dict.fromkeys(url.rstrip("/") for url in urls))
-    waiting, is_first = list(seed_urls), True
+    waiting = list(seed_urls)
+    is_first = True
     while waiting:
         asked = [
             url for url in dict.fromkeys(waiting) if url not in silent and not _is_heard(url, nodes)

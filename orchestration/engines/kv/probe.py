@@ -150,7 +150,8 @@ class KvSession:
         self._present[number] = True
 
     def _scan(self) -> None:
-        key, text = re.compile(rb'"%b:(\d{1,8})":' % self._table.encode()), b""
+        key = re.compile(rb'"%b:(\d{1,8})":' % self._table.encode())
+        text = b""
         with self._request("GET", "/dump") as response:
             while chunk := response.read(_CHUNK_BYTES):
                 text = text[-2 * len(self._table) :] + chunk  # a key can span two chunks

@@ -100,7 +100,8 @@ def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPr
         if node.base_epoch > 0 or best.founders.get(node.member_url) == node.incarnation
     }
     config = max(ahead, key=lambda n: n.config_seq if n.config_epoch == newest else 0)
-    floor, wanted = config.floor or 0, config.wanted if quorum is None else quorum
+    floor = config.floor or 0
+    wanted = config.wanted if quorum is None else quorum
     followers = len(best.members) - 1
     electors = best.members if len(best.members) % 2 else best.members[1:]
     majority = majority_of(len(electors))

@@ -138,7 +138,8 @@ def _completed_node(node: _FirstNode) -> NodeRecord:
     """Return the node with its process identity, which matches nothing if the process exited."""
     if node.process is None:
         return NodeRecord(node.node_id, node.url, None)
-    pid, ended = node.process.pid, ProcessMark(node.process.pid, started=-1)
+    pid = node.process.pid
+    ended = ProcessMark(node.process.pid, started=-1)
     try:
         process = psutil.Process(pid)
         is_same = abs(process.create_time() - node.process.create_time) <= _SAME_PROCESS_S

@@ -186,7 +186,8 @@ class MongoSession:
         a timeout.
         """
         while True:
-            topology, waited_s = self._client.topology_description, time.monotonic() - start_s
+            topology = self._client.topology_description
+            waited_s = time.monotonic() - start_s
             if topology.has_readable_server(self._client.read_preference):
                 return
             members = topology.server_descriptions().values()
@@ -308,7 +309,8 @@ class MongoProbe(Probe):
         self._members: list[str] = []
 
     def connect(self, *, for_writes: bool) -> Session:
-        start_s, is_direct = time.monotonic(), self._parts.is_direct
+        start_s = time.monotonic()
+        is_direct = self._parts.is_direct
         overrides = {**_OVERRIDES, **(_WRITER_OVERRIDES if for_writes else {})}
         with _probe_errors(is_definite=True):
             url = self.url if is_direct else self._seed_list()

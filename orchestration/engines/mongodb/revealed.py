@@ -25,7 +25,9 @@ CONCERN_OPTIONS: Final = ("w", "journal", "wtimeoutMS")
 def reveal(run_command: RunCommand, address: ConnectionString) -> Revealed:
     """Describe the replica set as a client with this address finds it."""
     hello = run_command("hello")
-    cluster_id, followers, votes = "", None, _visible_votes(hello)
+    cluster_id = ""
+    followers = None
+    votes = _visible_votes(hello)
     with suppress(ClusterError, KeyError):
         cluster_id = str(run_command("replSetGetConfig")["config"]["settings"]["replicaSetId"])
     with suppress(ClusterError, KeyError):

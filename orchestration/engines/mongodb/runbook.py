@@ -124,7 +124,8 @@ def _after_failover(policy: Policy, setting: str) -> str:
     votes = [reading.settings for reading in policy.readings if VOTERS in reading.settings]
     if votes:
         voters, data_voters = int(votes[-1][VOTERS]), int(votes[-1][DATA_VOTERS])
-        voting_survivors, arbiters = min(survivors, data_voters - 1), voters - data_voters
+        voting_survivors = min(survivors, data_voters - 1)
+        arbiters = voters - data_voters
         if voting_survivors + arbiters < majority_of(voters):
             return (
                 "The other members are too few to elect a primary, so writes with any `w` fail "

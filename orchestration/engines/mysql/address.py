@@ -202,7 +202,8 @@ def _options_in(lines: dict[str, str], path: Path | None) -> Options:
         )
     except ValueError as problem:
         raise ValueError(f"In {path}, {problem}") from None
-    host, port = lines.get("host") or LOCALHOST, lines.get("port") or str(DEFAULT_PORT)
+    host = lines.get("host") or LOCALHOST
+    port = lines.get("port") or str(DEFAULT_PORT)
     if not port.isdecimal() or int(port) > LAST_PORT:
         raise ValueError(f"In {path}, port must be a number from 1 to {LAST_PORT}")
     # As in the mysql client, only the name localhost selects the socket.

@@ -114,7 +114,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         return {url: url for url in urls}
 
     def _describe_connection(self) -> list[str]:
-        address, connector = self._address, self._connector(self.leader_url)
+        address = self._address
+        connector = self._connector(self.leader_url)
         sentences = []
         if len(address.servers) > 1:
             noun = self.engine.leader_noun
@@ -174,7 +175,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         raise ClusterError("\n".join(lines))
 
     def _missing_grants(self) -> list[str]:
-        grants, no_table = [], f"none_{secrets.token_hex(8)}"
+        grants = []
+        no_table = f"none_{secrets.token_hex(8)}"
         if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
             grants.append("ALL ON quorumeter.*")
         if self._visible_replication(self.leader_url) is None:

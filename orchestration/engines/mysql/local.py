@@ -143,7 +143,8 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
 
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)
-        quorum, stop = self.quorum(), f"STOP {self.replica}"
+        quorum = self.quorum()
+        stop = f"STOP {self.replica}"
         # With "most-applied", all threads stop, and received but unapplied writes are lost.
         thread = "" if rule == "most-applied" else "IO_THREAD"
         answering = self._replica_positions(rule)

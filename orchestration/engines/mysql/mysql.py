@@ -136,10 +136,12 @@ class AttachedMysql(MysqlQueries, AttachedSemiSync):
         """Return the offset in the source's binary logs that a server has reached."""
         if url == self.leader_url:
             status = self._show(url, "BINARY LOG STATUS", "MASTER STATUS")
-            file, byte = status.get("File"), status.get("Position", 0)
+            file = status.get("File")
+            byte = status.get("Position", 0)
         else:
             status = self._replication(url)
-            file, byte = status.get("Relay_Master_Log_File"), status.get("Exec_Master_Log_Pos", 0)
+            file = status.get("Relay_Master_Log_File")
+            byte = status.get("Exec_Master_Log_Pos", 0)
         return int(file.rpartition(".")[2]) * FILE_BYTES + int(byte) if file else 0
 
 

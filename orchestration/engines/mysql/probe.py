@@ -90,7 +90,8 @@ class MysqlSession:
 
     def describe(self) -> ServerInfo:
         revealed = reveal(self._select)
-        settings, dialect = revealed.settings, dialect_seen(revealed.settings)
+        settings = revealed.settings
+        dialect = dialect_seen(revealed.settings)
         engine, product = (MARIADB, "MariaDB") if dialect.is_mariadb else (MYSQL, "MySQL")
         replication: Replication | None = "semi-synchronous" if revealed.quorum else "asynchronous"
         if other := other_replication(settings):
@@ -184,7 +185,8 @@ class MysqlSession:
 
 
 def _symptom_of(error: Exception) -> Symptom:
-    number, cause = error_number(error), error.__context__
+    number = error_number(error)
+    cause = error.__context__
     if isinstance(cause, TimeoutError):
         return Symptom.TIMED_OUT
     if isinstance(cause, ssl.SSLCertVerificationError):
@@ -230,7 +232,8 @@ class MysqlProbe(Probe):
         return session
 
     def _connect(self, *, for_writes: bool, accepts_read_only: bool) -> MysqlSession:
-        hosts, scheme = self._connectors, self.url.partition("://")[0]
+        hosts = self._connectors
+        scheme = self.url.partition("://")[0]
         # In these modes, JDBC chooses at random. The first host of "replication" is the primary.
         if scheme.endswith(":loadbalance"):
             hosts = random.sample(hosts, len(hosts))

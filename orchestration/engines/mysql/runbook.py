@@ -61,7 +61,8 @@ def runbook(policy: Policy) -> Runbook:
     dialect = dialect_seen(seen) if seen else dialect_of(policy.engine)
     if not policy.k:
         return _asynchronous(policy, dialect)
-    source, planned = policy.engine.leader_noun, seen | _shared_settings(policy, dialect)
+    source = policy.engine.leader_noun
+    planned = seen | _shared_settings(policy, dialect)
     return Runbook(
         title=_title(policy),
         now=_now(policy, dialect),
@@ -209,7 +210,8 @@ def _start_waiting(dialect: Dialect) -> str:
 
 
 def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
-    source, shared = policy.engine.leader_noun, _shared_settings(policy, dialect)
+    source = policy.engine.leader_noun
+    shared = _shared_settings(policy, dialect)
     yield _lasting(
         dialect,
         f"{EVERY_SERVER}, prepare for both roles. No restart is needed.",
@@ -262,7 +264,8 @@ def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
 
 
 def _verification(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
-    source, replicas = policy.engine.leader_noun, max(policy.followers, policy.k)
+    source = policy.engine.leader_noun
+    replicas = max(policy.followers, policy.k)
     has_count = dict.fromkeys(dialect.count_for(policy.k), f"= {policy.k}")
     is_on = "= 'ON'"
     return (

@@ -270,7 +270,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         self.refuse(NOT_READABLE | NOT_WRITABLE)
         if self.location.quorum_command and (reason := self._first_true(NOT_WAITING)):
             self.refuse_for(f"{reason}, so no k would take effect. Set it to on")
-        standbys, setting = len(self._counted_standbys()), self.quorum_setting()
+        standbys = len(self._counted_standbys())
+        setting = self.quorum_setting()
         k = min(setting.k, standbys) if setting else 0
         return Quorum(k, standbys, is_fixed=self.is_quorum_fixed())
 
@@ -312,7 +313,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def round_trip_ms(self) -> float | None:
         rows = self._ask(self.leader_url, ROUND_TRIPS)
-        lags_ms, k = [lag_ms for lag_ms, _ in rows], quorum_of(rows[0][1]) if rows else 0
+        lags_ms = [lag_ms for lag_ms, _ in rows]
+        k = quorum_of(rows[0][1]) if rows else 0
         return lags_ms[k - 1] if 0 < k <= len(lags_ms) and None not in lags_ms else None
 
     def receivers(self) -> list[Receiver]:

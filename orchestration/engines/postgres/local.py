@@ -92,7 +92,8 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
         A former primary cannot reuse its files, as it may have writes that no other server has.
         """
-        url, leader = self.nodes[index].url, urlsplit(self.leader_url)
+        url = self.nodes[index].url
+        leader = urlsplit(self.leader_url)
         self._forget(url)
         folder = self.home / str(index)
         self.remove(folder)
@@ -123,7 +124,8 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)
-        function, quorum = POSITIONS.get(rule, runbook.RECEIVED), self.quorum()
+        function = POSITIONS.get(rule, runbook.RECEIVED)
+        quorum = self.quorum()
         answering = self._standby_positions(function)
         choose(rule, answering, quorum, "standby")  # or raise an error
         # Stop all standbys, since one that received more than the new primary could not follow it.

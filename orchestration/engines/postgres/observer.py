@@ -107,7 +107,8 @@ class WatchedPostgres(AttachedPostgres):
         counted, before = POSITIONS[ack]
         timeout = "SELECT setting::int / 1000.0 FROM pg_settings WHERE name = 'statement_timeout'"
         timeout_s = float(self._ask(self.leader_url, timeout)[0][0]) or math.inf
-        query_s, end_s = min(QUERY_S, SHARE_OF_TIMEOUT * timeout_s), time.monotonic() + duration_s
+        query_s = min(QUERY_S, SHARE_OF_TIMEOUT * timeout_s)
+        end_s = time.monotonic() + duration_s
         while (left_s := end_s - time.monotonic()) > 0:
             number = math.ceil(min(left_s, query_s) / LOOK_S)
             query = LOOKS.format(counted=counted, before=before, number=number)
@@ -116,7 +117,8 @@ class WatchedPostgres(AttachedPostgres):
     @contextmanager
     def sampling_sessions(self) -> Iterator[Sessions]:
         """Sample the sessions on a second connection for as long as the block lasts."""
-        sessions, is_over = Sessions(), threading.Event()
+        sessions = Sessions()
+        is_over = threading.Event()
         sampler = WatchedPostgres(self.engine, self.spec, self.context)
 
         def sample() -> None:

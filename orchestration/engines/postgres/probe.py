@@ -107,7 +107,8 @@ class PostgresSession:
 
     def _identify(self, asked_s: deque[float], timeout_s: int) -> list[str]:
         """A pooler accepts the login, and lets this first query wait until it has a server."""
-        now_s, earlier_s = time.monotonic(), list(asked_s)
+        now_s = time.monotonic()
+        earlier_s = list(asked_s)
         if len(earlier_s) == _MAX_UNANSWERED and now_s - earlier_s[-1] < _ASK_AGAIN_S:
             raise self._failure("logins succeed, but queries get no response", Symptom.TIMED_OUT)
         asked_s.append(now_s)

@@ -72,7 +72,8 @@ class Reading(NamedTuple):
     @classmethod
     def of(cls, revealed: Revealed) -> "Reading":
         settings, k = revealed.settings, revealed.quorum
-        names, level = settings.get(STANDBY_NAMES), settings.get("synchronous_commit", "")
+        names = settings.get(STANDBY_NAMES)
+        level = settings.get("synchronous_commit", "")
         if names is not None and not untested_manager(revealed.manager):
             k = _effective_k(names, level)  # even while no standby is connected
         return cls(

@@ -146,7 +146,8 @@ def _names(change: Change) -> tuple[str, ...]:
 
 
 def _configuration(change: Change) -> Iterator[Step]:
-    policy, names = change.policy, _names(change)
+    policy = change.policy
+    names = _names(change)
     yield Step(
         "As a superuser, run this on every server, and save the statements that it prints. If you "
         "are repeating the change, keep the earlier ones.",

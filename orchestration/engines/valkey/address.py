@@ -117,7 +117,8 @@ class Address(NamedTuple):
         else:
             parts = urlsplit(url)
             servers = ((parts.hostname or "", parts.port or DEFAULT_PORT),)
-            user, database = parts.username or "", parts.path.strip("/")
+            user = parts.username or ""
+            database = parts.path.strip("/")
         parameters = parameters_of(url.partition("?")[2])
         # Without SELECT 0, the user needs no privilege for it.
         return cls(servers, sentinels, unquote(user), database.lstrip("0"), parameters)

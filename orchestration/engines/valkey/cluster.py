@@ -319,7 +319,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         return Quorum(0, len(self.positions().followers))
 
     def revealed(self) -> Revealed:
-        info, address = self._info(self.leader_url), Address.parse(self.location.url)
+        info = self._info(self.leader_url)
+        address = Address.parse(self.location.url)
         return reveal(info, address, quorum=None, followers=self.quorum().followers)
 
     def declared_quorum(self) -> int:

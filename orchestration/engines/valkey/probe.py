@@ -84,7 +84,8 @@ class ValkeySession:
         }
 
     def describe(self) -> ServerInfo:
-        info, wait = self.info, " ".join(self._address.wait_command)
+        info = self.info
+        wait = " ".join(self._address.wait_command)
         engine = VALKEY if "valkey_version" in info else REDIS
         version = f"{engine.name.title()} {info.get(f'{engine.name}_version', '')}".strip()
         facts = [f"{wait} after each write" if wait else "asynchronous replication, no WAIT"]

@@ -110,9 +110,11 @@ class Group:
         """Sends the next operation of a client."""
         if self._is_ending:
             return
-        tag, draw = self._plan.tag, self._random.random()
+        tag = self._plan.tag
+        draw = self._random.random()
         value = f"{tag}{self._plan.group}-{next(self._value_numbers)}"
-        key, start_ns = f"{ONCE}{value}", now_ns()
+        key = f"{ONCE}{value}"
+        start_ns = now_ns()
         if draw >= ONCE_SHARE:
             key = f"key-{tag}{self._random.randrange(self._plan.keys)}"
             if self._random.random() < READ_SHARE:
@@ -173,7 +175,8 @@ class Group:
 
     def _read(self, name: str, key: str, then: Callable[[Any], None]) -> None:
         """Sends a read, records its answer, and calls `then` with the outcome."""
-        start_ns, node = now_ns(), self._node
+        start_ns = now_ns()
+        node = self._node
 
         def on_read(outcome: Any) -> None:
             if not isinstance(outcome, Exception):
@@ -272,7 +275,8 @@ class Group:
         """Reads the `ONCE` keys whose writes were acknowledged since the last check."""
         unread = list(self._acknowledged.items())
         self._acknowledged = {}
-        count, lost = len(unread), []
+        count = len(unread)
+        lost = []
         in_flight = 0
 
         def on_read(key: str, value: str, name: str, outcome: Any) -> None:

@@ -180,7 +180,8 @@ class LoadPlan(LoadSettings):
 
     def __post_init__(self) -> None:
         for setting in fields(self):
-            value, metadata = getattr(self, setting.name), setting.metadata
+            value = getattr(self, setting.name)
+            metadata = setting.metadata
             if "low" in metadata and value is not None:
                 _check_range(metadata["option"], value, metadata["low"], metadata["high"])
             if value not in metadata.get("choices", (value,)):

@@ -194,7 +194,8 @@ def value_maker(plan: LoadPlan, stream: int) -> Callable[[], str]:
     padding = "." * (largest - MIN_VALUE_BYTES)
     if smallest == largest:
         return lambda: f"{fingerprint}{stream:06x}-{next(counter):010x}{padding}"
-    randint, prefix = plan.random("sizes", stream).randint, f"{fingerprint}{stream:06x}-"
+    randint = plan.random("sizes", stream).randint
+    prefix = f"{fingerprint}{stream:06x}-"
     return lambda: f"{prefix}{next(counter):010x}{padding}"[: randint(smallest, largest)]
 
 
@@ -207,7 +208,8 @@ def read_chooser(plan: LoadPlan, stream: int) -> Callable[[], bool]:
 def operation_chooser(plan: LoadPlan, stream: int) -> Callable[[], str]:
     choices = plan.random("operations", stream).choices
     shares = YCSB[plan.workload].shares
-    names, bounds = list(shares), list(itertools.accumulate(shares.values()))
+    names = list(shares)
+    bounds = list(itertools.accumulate(shares.values()))
     return lambda: choices(names, cum_weights=bounds)[0]
 
 

@@ -107,7 +107,8 @@ class MariadbSession(Session):
 
 
 def _failure(error: pymysql.MySQLError) -> DriverError:
-    number, detail = error_number(error), str(error.args[-1]) if error.args else ""
+    number = error_number(error)
+    detail = str(error.args[-1]) if error.args else ""
     if not number and isinstance(error, pymysql.ProgrammingError):
         return InvalidSqlError("invalid_statement", detail)  # PyMySQL has refused it
     if is_connection_lost(error):

@@ -114,7 +114,8 @@ class MongoDriver(Driver):
 
     def followers(self) -> list[str]:
         """The members that serve reads; one behind a relay has its own address in a tag."""
-        me, parts = self._command("hello")["me"], urlsplit(self._target)
+        me = self._command("hello")["me"]
+        parts = urlsplit(self._target)
         login = f"{parts.username}@" if parts.username else ""
         return [
             parts._replace(

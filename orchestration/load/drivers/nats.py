@@ -108,7 +108,8 @@ class NatsConnection:
         self._asked[self._number] = operation
         match operation:
             case Write():
-                subject, body = subject_of(operation.key), operation.value.encode()
+                subject = subject_of(operation.key)
+                body = operation.value.encode()
             case Read():
                 subject = f"$JS.API.STREAM.MSG.GET.{STREAM}"
                 body = _encode({"last_by_subj": subject_of(operation.key)})
@@ -148,7 +149,8 @@ class NatsConnection:
         length = end + 2
         match bytes(words[0]).upper():
             case b"MSG":
-                start, length = length, length + int(words[-1]) + 2
+                start = length
+                length = length + int(words[-1]) + 2
                 if len(self._unread) < length:
                     return False
                 number = int(words[1].rpartition(b".")[2])

@@ -100,7 +100,8 @@ class PostgresSession(Session):
             raise self._failure(error) from None
 
     def _failure(self, error: psycopg.Error) -> DriverError:
-        state, detail = error.sqlstate or "", error.diag.message_primary or str(error)
+        state = error.sqlstate or ""
+        detail = error.diag.message_primary or str(error)
         if not state and not isinstance(error, psycopg.OperationalError):
             return InvalidSqlError("invalid_statement", detail)  # psycopg has refused it
         if not state or self._client.closed or state.startswith(GOING_AWAY):

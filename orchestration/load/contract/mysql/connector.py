@@ -67,7 +67,8 @@ class Connector:
         return self._connect(password.encode("latin-1"), session)
 
     def _connect(self, password: bytes, session: dict[str, Any]) -> pymysql.Connection[Any]:
-        server, is_required = self.server, self.server.mode >= TlsMode.REQUIRED
+        server = self.server
+        is_required = self.server.mode >= TlsMode.REQUIRED
         connection: pymysql.Connection[Any] = pymysql.connect(
             host=server.host,
             port=server.port,
@@ -108,7 +109,9 @@ class Connector:
 
     def explain(self, error: Exception) -> str:  # noqa: PLR0911 - one for each cause
         """Return why `connect` failed, and what to do if that is known."""
-        server, number, message = self.server, error_number(error), message_of(error)
+        server = self.server
+        number = error_number(error)
+        message = message_of(error)
         cause = getattr(error, "original_exception", None) or error.__context__
         if isinstance(cause, ssl.SSLCertVerificationError):
             return self._explain_certificate(cause)
