@@ -61,7 +61,7 @@ PURE_MODULES = (
     "orchestration/load/contract/workload.py",
     "orchestration/load/drivers/kv.py",
     "orchestration/load/drivers/valkey.py",
-    "orchestration/load/waiting.py",
+    "orchestration/load/measuring/waiting.py",
     "orchestration/report/hgrm.py",
     "orchestration/config/goal.py",
     "orchestration/config/limits.py",

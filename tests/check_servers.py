@@ -4,7 +4,7 @@ import shutil
 import sys
 
 from orchestration.engines.base.programs import availability
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINES
 from tests.cluster.drill.proxies import HAPROXY, PGBOUNCER, PGPOOL
 
 

@@ -72,7 +72,7 @@ def pytest_sessionfinish(session):
 def require_server():
     """Returns the path of an engine's server, or skips the test if the engine is not installed."""
     from orchestration.engines.base.programs import availability  # noqa: PLC0415 - as above
-    from orchestration.engines.registry import find  # noqa: PLC0415 - most runs start no server
+    from orchestration.engines.interface.registry import find  # noqa: PLC0415 - most runs start no server
 
     def require(engine_name):
         server = availability(find(engine_name))

@@ -13,7 +13,7 @@ from orchestration.cli.options import URL, Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest, parse_engine
 from orchestration.config.target import engine_at, engine_of, parse_target
-from orchestration.engines import registry
+from orchestration.engines.interface import registry
 from orchestration.errors import UsageError
 from orchestration.system import network
 from orchestration.text import series

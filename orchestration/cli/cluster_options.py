@@ -32,8 +32,8 @@ from orchestration.config.links import (
     with_leader_zone,
 )
 from orchestration.config.request import SweepRequest
-from orchestration.engines.registry import ENGINES
-from orchestration.engines.spec import DELAY_MODELS
+from orchestration.engines.interface.registry import ENGINES
+from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.text import series
 
 SIZED_ENGINES = series(name for name, engine in ENGINES.items() if engine.axis == "size")

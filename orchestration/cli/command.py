@@ -14,7 +14,7 @@ from click.core import ParameterSource
 
 from orchestration.compat import renamed
 from orchestration.config import limits
-from orchestration.engines import registry
+from orchestration.engines.interface import registry
 from orchestration.errors import MEANINGS, UsageError
 from orchestration.text import series
 
@@ -118,7 +118,7 @@ class Command(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Undo what a killed command left behind, then run this command."""
-        from orchestration.engines import journal  # noqa: PLC0415 - too slow for --help
+        from orchestration.engines.base import journal  # noqa: PLC0415 - too slow for --help
 
         for message in journal.recover():
             warn(message)

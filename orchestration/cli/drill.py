@@ -25,7 +25,7 @@ from orchestration.text import series
 if TYPE_CHECKING:
     from orchestration.commands.rehearsal.records import RehearsalPlan
     from orchestration.config.cluster import ClusterRequest
-    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.interface.spec import ClusterSpec
 
 _EXAMPLE: Final = "downtime<30s and lost=0"
 _TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})

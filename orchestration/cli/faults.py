@@ -14,8 +14,8 @@ from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import TARGET, Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.request import DEFAULT_OUT
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
 from orchestration.text import series
 

@@ -15,7 +15,7 @@ from orchestration.cli.options import Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.request import DEFAULT_OUT, SweepRequest
-from orchestration.engines.registry import all_engines, load_plugins
+from orchestration.engines.interface.registry import all_engines, load_plugins
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import series
 

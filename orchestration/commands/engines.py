@@ -19,8 +19,8 @@ from orchestration.commands.sweep.command import sweep_all
 from orchestration.config.limits import format_duration
 from orchestration.config.scenario import expected_duration_s
 from orchestration.engines.base.programs import availability
-from orchestration.engines.registry import all_engines, find, known
-from orchestration.engines.spec import NO_DELAY_MS
+from orchestration.engines.interface.registry import all_engines, find, known
+from orchestration.engines.interface.spec import NO_DELAY_MS
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, configurations_of, latency_effect

@@ -20,9 +20,9 @@ from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines import known_failures
 from orchestration.engines.base.programs import availability
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.registry import find
 from orchestration.engines.known_failures import Observation
-from orchestration.engines.registry import find
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.runner.outcome import worst
 from orchestration.runs.folder import create_run_folder, to_json

@@ -10,7 +10,7 @@ from orchestration.analysis.guarantees import Guarantees, guarantees, layout_of
 from orchestration.analysis.links import leaders_zone
 from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
-from orchestration.engines.registry import find
+from orchestration.engines.interface.registry import find
 from orchestration.report.document import Caution, Column, Document, Table
 from orchestration.report.markup import literal
 from orchestration.report.media import print_document
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
     from orchestration.analysis.links import Link
     from orchestration.config.cluster import ClusterRequest
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.spec import ClusterSpec
 
 # The keys of `Prediction.lost`; that of the leader's zone is followed by the zone's name.
 LEADER, ZONE, LEADER_AND_FOLLOWER = "leader", "its zone", "leader and one more"

@@ -7,12 +7,70 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
+# By package and subfolder, the modules that were directly in the package up to version 0.4.0.
+_GROUPED: Final = {
+    ("engines", "interface"): (
+        "address",
+        "administration",
+        "capabilities",
+        "context",
+        "engine",
+        "observer",
+        "polling",
+        "probe",
+        "protocol",
+        "registry",
+        "replica_check",
+        "revealed",
+        "runbook",
+        "spec",
+        "status",
+    ),
+    ("engines", "base"): (
+        "derived_status",
+        "failover_wording",
+        "faults",
+        "journal",
+        "node_actions",
+        "released_cluster",
+        "released_journal",
+        "startup",
+        "state",
+    ),
+    ("engines", "released"): ("cluster", "manifests", "servers"),
+    ("load", "sending"): (
+        "arrival_times",
+        "client",
+        "driver_clients",
+        "sockets",
+        "sql_client",
+        "watches",
+    ),
+    ("load", "measuring"): ("loops", "observer", "recorder", "run", "waiting"),
+    ("load", "integration"): (
+        "cluster_page",
+        "coordination",
+        "file_settings",
+        "hooks",
+        "locust_stats",
+        "observer_hooks",
+        "options",
+        "request_logger",
+        "source_lines",
+        "web_guard",
+    ),
+}
 MOVED: Final = {
-    "orchestration.compat.cluster": "orchestration.engines.cluster",
+    **{
+        f"orchestration.{package}.{module}": f"orchestration.{package}.{folder}.{module}"
+        for (package, folder), modules in _GROUPED.items()
+        for module in modules
+    },
+    "orchestration.compat.cluster": "orchestration.engines.released.cluster",
     "orchestration.compat.reasons": "orchestration.runs.released_reasons",
-    "orchestration.compat.servers": "orchestration.engines.servers",
-    "orchestration.engines.servers.attached": "orchestration.engines.servers",
-    "orchestration.engines.servers.local": "orchestration.engines.servers",
+    "orchestration.compat.servers": "orchestration.engines.released.servers",
+    "orchestration.engines.servers.attached": "orchestration.engines.released.servers",
+    "orchestration.engines.servers.local": "orchestration.engines.released.servers",
     "orchestration.histories.formats": "orchestration.histories",
     "orchestration.histories.losses": "orchestration.histories.sessions",
     "orchestration.load.contract.renamed": "orchestration.compat.renamed",

@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from orchestration.engines.address import split_single_host
+from orchestration.engines.interface.address import split_single_host
 from orchestration.errors import UsageError
 from orchestration.load.contract.passwords import has_password
 

@@ -11,9 +11,9 @@ from orchestration.compat.renamed import ENGINE_ALIASES
 from orchestration.config import limits
 from orchestration.config.links import followers_of
 from orchestration.config.target import engine_of, engines_of
-from orchestration.engines import registry
-from orchestration.engines.engine import Engine
-from orchestration.engines.spec import (
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import (
     NO_DELAY_MS,
     Ack,
     Attached,

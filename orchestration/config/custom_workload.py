@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, Literal, Self
 from urllib.parse import unquote
 
-from orchestration.engines.engine import Engine
+from orchestration.engines.interface.engine import Engine
 from orchestration.errors import UsageError, bad_value
 from orchestration.input_files import LOCUSTFILE, PGBENCH_SCRIPT, FileKind, read_bytes
 from orchestration.load.contract.passwords import SECRET_PARAMETER, has_password

@@ -4,8 +4,8 @@ import shlex
 from collections.abc import Sequence
 
 from orchestration.config.custom_workload import CustomWorkload
-from orchestration.engines.engine import Engine
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec
 
 
 def cluster_options(spec: ClusterSpec, engine: Engine, acks: Sequence[str]) -> dict[str, object]:

@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Final, Literal
 
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines import registry
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import count, series
 

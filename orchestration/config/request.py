@@ -17,9 +17,9 @@ from orchestration.config.custom_workload import FIELDS as CUSTOM_FIELDS
 from orchestration.config.custom_workload import CustomKind, CustomRequest, CustomWorkload
 from orchestration.config.scenario import Scenario, Workload
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
-from orchestration.engines import registry
-from orchestration.engines.address import hosts_of
-from orchestration.engines.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.address import hosts_of
+from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose
 from orchestration.errors import UsageError, bad_value
 from orchestration.system import network
 from orchestration.text import series
@@ -27,7 +27,7 @@ from orchestration.text import series
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from orchestration.engines.spec import Place
+    from orchestration.engines.interface.spec import Place
 
 T = TypeVar("T")
 

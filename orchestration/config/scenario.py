@@ -12,9 +12,10 @@ from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.thresholds import parse_thresholds
-from orchestration.engines import manifests, registry
-from orchestration.engines.engine import Engine
-from orchestration.engines.spec import Ack, ClusterSpec
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import Ack, ClusterSpec
+from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan, LoadSettings
 from orchestration.load.contract.workload import YCSB

@@ -31,7 +31,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.target import parse_target
 from orchestration.config.thresholds import parse_threshold
-from orchestration.engines.spec import DELAY_MODELS
+from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
 from orchestration.input_files import SCENARIO, read_bytes
 from orchestration.load.contract.passwords import has_password

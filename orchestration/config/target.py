@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 
 from orchestration.config.application import command_has_password
-from orchestration.engines import registry
-from orchestration.engines.address import scheme_of
-from orchestration.engines.engine import Engine
-from orchestration.engines.probe import probe_class
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.address import scheme_of
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.probe import probe_class
 from orchestration.errors import UsageError
 from orchestration.load.contract.passwords import has_password, mask
 from orchestration.system import network

@@ -10,22 +10,22 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration.analysis.links import same_links
-from orchestration.engines import faults, journal
-from orchestration.engines.capabilities import CountsUnconfirmed
-from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.base import faults, journal
+from orchestration.engines.interface.capabilities import CountsUnconfirmed
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.lifecycle import for_failovers, open_cluster
-from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.valkey import client as valkey
 from orchestration.text import count, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.protocol import Cluster, FailoverCluster
-    from orchestration.engines.status import Node
+    from orchestration.engines.interface.context import ClusterContext
+    from orchestration.engines.interface.protocol import Cluster, FailoverCluster
+    from orchestration.engines.interface.status import Node
 
 
 class Observation(NamedTuple):

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import cast
 
-from orchestration.engines.administration import Administration
 from orchestration.engines.background import lookup
 from orchestration.engines.base.administration import ClusterAdministration
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.protocol import Cluster, for_failovers
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.startup import new_cluster, running_cluster
+from orchestration.engines.base.startup import new_cluster, running_cluster
+from orchestration.engines.interface.administration import Administration
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.protocol import Cluster, for_failovers
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ClusterError
 
 __all__ = [

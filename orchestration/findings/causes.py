@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from statistics import fmean
 from typing import Any, Final, NamedTuple
 
-from orchestration.engines.registry import known
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.registry import known
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.runs.records import TrialRow
 from orchestration.trials.audit import ACCOUNTED_SHARE, FOREIGN_SHARE
 

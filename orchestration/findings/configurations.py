@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis import stats
 from orchestration.analysis.stats import STATISTICS, Estimate, estimate
-from orchestration.engines.replica_check import ParityStatus
+from orchestration.engines.interface.replica_check import ParityStatus
 from orchestration.findings.notes import Note, notes_on
 from orchestration.findings.shown import Shown, shown_latency
 from orchestration.findings.validity import (

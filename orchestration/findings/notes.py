@@ -16,7 +16,7 @@ from orchestration.trials.audit import excessive_send_lag
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from orchestration.engines.replica_check import ReplicaParity
+    from orchestration.engines.interface.replica_check import ReplicaParity
     from orchestration.runs.records import TrialRow
 
 KEYS_NAMED: Final = 10

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from orchestration.analysis.stats import Estimate
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.findings.configurations import Configuration, ThroughputChange
     from orchestration.runs.records import ConfigurationKey, Manifest, Run, TrialRow
 

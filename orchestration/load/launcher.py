@@ -27,7 +27,6 @@ from locust.user.task import filter_tasks_by_tags
 from locust.user.users import PytestUser
 
 from orchestration.input_files import LOCUSTFILE, check_file, why_unreadable
-from orchestration.load import file_settings, hooks
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.locustfile import (
     INSPECTION_VARIABLE,
@@ -37,10 +36,11 @@ from orchestration.load.contract.locustfile import (
     Unusable,
     UserClass,
 )
-from orchestration.load.coordination import USAGE_EXIT_CODE
-from orchestration.load.observer_hooks import ObserverHooks
-from orchestration.load.options import SETTINGS
-from orchestration.load.source_lines import describe
+from orchestration.load.integration import file_settings, hooks
+from orchestration.load.integration.coordination import USAGE_EXIT_CODE
+from orchestration.load.integration.observer_hooks import ObserverHooks
+from orchestration.load.integration.options import SETTINGS
+from orchestration.load.integration.source_lines import describe
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

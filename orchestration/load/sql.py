@@ -18,8 +18,6 @@ from locust import User, events
 from locust.exception import RescheduleTask
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
-from orchestration.load import hooks
-from orchestration.load.client import NS_PER_S, Request, now_ns
 from orchestration.load.contract.rehearsal import ATTEMPTS, REHEARSAL_VARIABLE
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.drivers.pool import CONNECTIONS
@@ -29,14 +27,16 @@ from orchestration.load.drivers.sql import (
     SERIALIZATION,
     InvalidSqlError,
 )
-from orchestration.load.source_lines import describe, location
-from orchestration.load.sql_client import SqlClient, Transaction
+from orchestration.load.integration import hooks
+from orchestration.load.integration.source_lines import describe, location
+from orchestration.load.sending.client import NS_PER_S, Request, now_ns
+from orchestration.load.sending.sql_client import SqlClient, Transaction
 from orchestration.load.user import KvUser  # also installs the hooks and the options of the load
 
 if TYPE_CHECKING:
     from locust.env import Environment
 
-    from orchestration.load.run import Run
+    from orchestration.load.measuring.run import Run
 
 __all__ = ["SqlUser"]
 

@@ -8,8 +8,6 @@ import locust
 from locust import User, task
 from locust.exception import StopUser
 
-from orchestration.load import hooks
-from orchestration.load.client import Request, Series
 from orchestration.load.contract.workload import (
     YCSB,
     key_chooser,
@@ -20,11 +18,13 @@ from orchestration.load.contract.workload import (
     value_maker,
 )
 from orchestration.load.drivers.base import DriverError, Read, Write
+from orchestration.load.integration import hooks
+from orchestration.load.sending.client import Request, Series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from orchestration.load.run import Run
+    from orchestration.load.measuring.run import Run
 
 __all__ = ["KvUser", "Request"]  # what a scenario imports
 

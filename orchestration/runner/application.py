@@ -15,7 +15,7 @@ import httpx
 
 from orchestration.config.application import HTTP_PORTS, listening_address
 from orchestration.config.target import engines_of, known_passwords
-from orchestration.engines.address import scheme_of
+from orchestration.engines.interface.address import scheme_of
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.passwords import is_secret_name, mask, mask_urls
 from orchestration.system import keeper, processes

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from orchestration.config import limits
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
 from orchestration.config.scenario import records_bytes, written_bytes
-from orchestration.engines import manifests
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
+from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import require_histograms
 from orchestration.report import charts
@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from orchestration.config.scenario import PlannedTrial, Scenario
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.interface.protocol import Cluster
+    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.runner.measurement import TrialSchedule
     from orchestration.runner.output import OutputOptions
     from orchestration.system.interrupt import SignalGuard

@@ -17,18 +17,18 @@ from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
 from orchestration.engines.background import lookup
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.capabilities import (
+from orchestration.engines.interface.capabilities import (
     CountsClientWaits,
     ShowsQuorum,
     WarnsOwner,
     positions_of,
 )
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import Attached, ClusterSpec
+from orchestration.engines.interface.status import Positions
 from orchestration.engines.lifecycle import inspect_cluster
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.registry import find
-from orchestration.engines.spec import Attached, ClusterSpec
-from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
 from orchestration.input_files import CREDENTIALS, read_bytes
 from orchestration.shell import quote

@@ -18,9 +18,9 @@ from orchestration.config.custom_workload import (
 )
 from orchestration.config.request import LOCUST_USERS, SweepRequest
 from orchestration.config.scenario import Scenario
-from orchestration.engines import registry
-from orchestration.engines.capabilities import RunsScripts
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.capabilities import RunsScripts
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import UsageError
 from orchestration.input_files import INIT_SCRIPT, FileKind, read_chunks, why_unreadable
 from orchestration.load.contract.locustfile import UserClass

@@ -21,8 +21,8 @@ from typing import Any, Self
 import msgspec
 
 from orchestration.engines.base.programs import find_programs
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ExitCode, QuorumeterError, UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_bytes
 from orchestration.runner.index import write_index

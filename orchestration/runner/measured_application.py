@@ -5,8 +5,8 @@ from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
 from orchestration.config.scenario import Scenario
-from orchestration.engines.capabilities import CountsClients
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.interface.capabilities import CountsClients
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import UsageError
 from orchestration.runner.application import (
     ApplicationError,

@@ -13,7 +13,7 @@ from orchestration.analysis.links import Link
 from orchestration.compat import renamed
 from orchestration.config.scenario import BURN_IN
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.capabilities import (
+from orchestration.engines.interface.capabilities import (
     DescribesQuorum,
     ReportsWaits,
     RevealsItself,
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from orchestration.config.scenario import PlannedTrial, Scenario
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
-    from orchestration.engines.status import ClusterInfo
+    from orchestration.engines.interface.protocol import Cluster
+    from orchestration.engines.interface.spec import ClusterSpec
+    from orchestration.engines.interface.status import ClusterInfo
     from orchestration.load.contract.results import TimelineRow, TrialResult
     from orchestration.runner.clusters import ClusterGroup
     from orchestration.runner.lifecycle import ActiveRun

@@ -14,7 +14,7 @@ from rich.text import Text
 
 from orchestration.config.limits import format_duration
 from orchestration.config.scenario import BURN_IN, PlannedTrial
-from orchestration.engines.status import Positions
+from orchestration.engines.interface.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.text import ABSENT, count, exact, fixed, ms

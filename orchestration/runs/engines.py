@@ -1,7 +1,7 @@
 """Finds the engine that a stored run names, so that a run opens even without its engine."""
 
-from orchestration.engines.engine import Engine
-from orchestration.engines.registry import known
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.registry import known
 
 
 def recorded_engine(name: str) -> Engine:

@@ -18,10 +18,10 @@ from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat import renamed
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
-from orchestration.engines import manifests
-from orchestration.engines.replica_check import Parity
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
+from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.input_files import (
     RUN_DOCUMENT,

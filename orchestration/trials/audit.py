@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
-from orchestration.engines.replica_check import ParityStatus
+from orchestration.engines.interface.replica_check import ParityStatus
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, TrialStatus
 

@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 
 import psutil
 
-from orchestration.engines.address import hosts_of, scheme_of
-from orchestration.engines.engine import Engine
+from orchestration.engines.interface.address import hosts_of, scheme_of
+from orchestration.engines.interface.engine import Engine
 
 
 def is_on_this_machine(url: str) -> bool:

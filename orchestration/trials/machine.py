@@ -22,8 +22,8 @@ from typing import Final, NamedTuple, Self
 import numpy as np
 import psutil
 
-from orchestration.engines.engine import Engine
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.load.contract.results import TrialResult
 from orchestration.runs.records import MachineUse
 from orchestration.system.machine import control_files

@@ -21,8 +21,8 @@ from orchestration import shell
 from orchestration.config.custom_workload import CustomWorkload, split_weight
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.engines.base.programs import find_program, version_of
-from orchestration.engines.engine import Engine
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import ClusterError, UsageError
 from orchestration.input_files import PGBENCH_SCRIPT, read_bytes
 from orchestration.load.contract.results import (

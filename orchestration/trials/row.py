@@ -16,7 +16,7 @@ from orchestration.analysis.wait import QuorumWait
 from orchestration.compat import renamed
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.scenario import PlannedTrial, Scenario
-from orchestration.engines.status import ClusterInfo
+from orchestration.engines.interface.status import ClusterInfo
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason

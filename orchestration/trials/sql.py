@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 
 from orchestration.config.scenario import Scenario
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.rehearsal import ATTEMPTS, REHEARSAL_VARIABLE

@@ -5,11 +5,19 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple, TypeVar
 
-from orchestration.engines.capabilities import CountsRelayedChunks, CountsUnconfirmed, CountsWrites
-from orchestration.engines.engine import Engine
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.replica_check import SETTLE_TIMEOUT_S, Parity, compare_positions
-from orchestration.engines.status import Written
+from orchestration.engines.interface.capabilities import (
+    CountsRelayedChunks,
+    CountsUnconfirmed,
+    CountsWrites,
+)
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.replica_check import (
+    SETTLE_TIMEOUT_S,
+    Parity,
+    compare_positions,
+)
+from orchestration.engines.interface.status import Written
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TrialResult
 from orchestration.runs.records import MachineUse

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.analysis.stats import describe_ms
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.trials.locust import LocustRun, run_locust
 from tests.bench import native
@@ -24,7 +24,7 @@ from tests.bench.workload import KEYS, VALUE_BYTES
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from orchestration.engines.engine import Engine
+    from orchestration.engines.interface.engine import Engine
     from tests.bench.part import Bench
 
 WRITE_QUORUMS = (0, 1)

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 from rich.table import Table
 
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from tests.bench.store import run_store
 from tests.bench.workload import KEYS, puts
 

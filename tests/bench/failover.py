@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 import httpx
 import psutil
 
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.polling import wait_until
 from tests.bench.part import new_table
 from tests.bench.store import run_store
 from tests.bench.workload import fill

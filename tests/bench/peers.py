@@ -22,7 +22,7 @@ from tests.bench.turns import take_turns, turns_table
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from orchestration.engines.engine import Engine
+    from orchestration.engines.interface.engine import Engine
     from tests.bench.part import Bench
     from tests.bench.turns import LoadResult
 

@@ -11,7 +11,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from orchestration.text import count

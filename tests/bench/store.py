@@ -6,18 +6,18 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from orchestration.engines.base.programs import availability
+from orchestration.engines.interface.registry import find
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.local import LocalKvCluster
-from orchestration.engines.registry import find
 from tests.orchestration.clusters import cluster_of, described
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
 
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.protocol import Cluster
 
 
 @contextlib.contextmanager

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINES
 from tests.bench.drivers import YARDSTICKS, Yardstick
 from tests.bench.native import redis_benchmark
 

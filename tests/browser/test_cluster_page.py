@@ -5,20 +5,15 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.cluster.test_web import playing
+from tests.browser.live_page import expect_loss, press
 from tests.cluster.tool import Tool
+from tests.cluster.web import playing
 
 
 @pytest.fixture
 def tool(tmp_path):
     yield (tool := Tool(tmp_path))
     tool.assert_nothing_left()
-
-
-def press(page, group, text):
-    buttons = page.get_by_role("group", name=group, exact=True)
-    (button := buttons.get_by_role("button", name=text, exact=True)).click()
-    return button
 
 
 def card(page, name):
@@ -57,15 +52,6 @@ def overlapping_labels(page):
             .map(b => [a.textContent, b.textContent]));
         })"""
     )
-
-
-def expect_loss(page):
-    expect(page.locator("#failovers .lost")).to_have_text(
-        re.compile(r"follower2 was promoted \(forced\)\. At least [\d,]+ acknowledged writes were")
-    )
-    row = page.locator("tr.lost", has_text="k=0, leader partitioned").first
-    expect(row.locator(".bad")).to_have_text(re.compile(r"≥ [\d,]+"))
-    expect(page.locator("#outcomes text.loss")).to_have_text(re.compile(r"\d lost$"))
 
 
 def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):

@@ -5,10 +5,10 @@ from playwright.sync_api import expect
 
 from orchestration.cli.main import run
 from orchestration.commands.engines import compare as compare_engines
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINES
 from tests.cluster.tool import ROOT
 from tests.orchestration.report import approval, simulated
-from tests.orchestration.report.test_over_time import write_timeline
+from tests.orchestration.report.timelines import write_timeline
 
 UNFOLD = "folds => folds.forEach(fold => fold.open = true)"
 

@@ -11,7 +11,7 @@ from io import StringIO
 
 import psutil
 
-from orchestration.engines import faults
+from orchestration.engines.base import faults
 from orchestration.system import processes
 from tests.campaigns.campaign import Violation, parser_of, removed, run_campaign
 from tests.cluster.drill.drills import running_drill

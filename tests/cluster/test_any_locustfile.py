@@ -24,8 +24,8 @@ from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.locust_process import locust_spawner
 from orchestration.trials.worker_protocol import digest_of
 from orchestration.trials.workers import Workers
-from tests.cluster.test_kept_cluster import tool
-from tests.cluster.test_web import playing
+from tests.cluster.background import tool
+from tests.cluster.web import playing
 
 __all__ = ["tool"]
 IMPORTS = "import os, time\nfrom locust import *\nfrom locust.exception import StopUser\n"

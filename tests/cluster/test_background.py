@@ -20,14 +20,14 @@ from orchestration.engines.background import lookup
 from orchestration.engines.background.messages import Call, Reply, read_record
 from orchestration.engines.base import ownership
 from orchestration.engines.base.operations import change_keys
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.registry import find
-from orchestration.engines.state import StateFile
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelClosedError
 from orchestration.system import processes
 from tests.cluster.nodes import wait_until
-from tests.cluster.test_plugin import site, with_packages  # noqa: F401 - a fixture
+from tests.cluster.plugin_site import site, with_packages  # noqa: F401 - a fixture
 from tests.cluster.tool import ROOT, rows_of, run_folder
 
 SHORT_SWEEP = ("--trials", "1", "--warmup", "0s", "--duration", "300ms", "--rate", "50", "--quiet")

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
-from orchestration.engines import faults
+from orchestration.engines.base import faults
 from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.tool import run_folder

@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import psutil
 import pytest
 
-from tests.cluster.nodes import http_client, wait_until
+from tests.cluster.disks import put_on_disks
+from tests.cluster.nodes import wait_until
 
 
 def promote(cluster, node):
@@ -39,15 +40,6 @@ def wait_equal(cluster):
         return {json.dumps(answer.json()["buckets"]) for answer in answers}
 
     wait_until(lambda: len(digests()) == 1, "all nodes show the same")
-
-
-def put_on_disks(cluster, folder):
-    """Start a new cluster, with one data folder per node."""
-    cluster.stop()
-    cluster.client = http_client(timeout_s=20)
-    for node in cluster.nodes.values():
-        node.environment["DATA_DIR"] = str(folder / node.name)
-    cluster.start(*cluster.nodes)
 
 
 @pytest.mark.smoke

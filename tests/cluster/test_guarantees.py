@@ -13,9 +13,9 @@ import pytest
 from orchestration.analysis.links import same_links
 from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.wording import status_of
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import find
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import find
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.runbooks.stock import SECRET, StockPostgres
 

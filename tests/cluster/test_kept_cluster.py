@@ -7,14 +7,10 @@ import httpx
 import pytest
 
 from orchestration.system.network import free_ports
+from tests.cluster.background import served, tool
 from tests.cluster.nodes import wait_until
 
-
-@pytest.fixture
-def tool(tool):
-    """Also stops a background cluster that the test has left running."""
-    yield tool
-    tool.run("down")
+__all__ = ["tool"]
 
 
 @pytest.mark.smoke
@@ -110,17 +106,6 @@ def test_taken_port_is_one_clear_sentence(tool, command, option):
     assert done.stderr.endswith(f" {option}.\n")
     assert len(done.stderr.splitlines()) == 1
     tool.assert_nothing_left()
-
-
-def served(process):
-    """Return the output of `web` until its page is served."""
-    assert process.stdout is not None
-    lines = []
-    for line in process.stdout:
-        lines.append(line)
-        if "Ctrl-C" in line:
-            break
-    return "".join(lines)
 
 
 def test_web_serves_locusts_page_until_it_is_stopped(tool):

@@ -6,7 +6,7 @@ import httpx
 
 from orchestration.load.contract.results import TimelineTail
 from tests.cluster.nodes import wait_until
-from tests.orchestration.load.test_web_form import FORM, web_ui
+from tests.orchestration.load.web_form import FORM, web_ui
 
 
 def slowest_ms(url):

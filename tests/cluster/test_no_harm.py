@@ -7,8 +7,8 @@ from itertools import count
 import pytest
 
 from orchestration.cli.main import cli
+from orchestration.engines.interface.probe import ProbeError
 from orchestration.engines.postgres.probe import PostgresProbe
-from orchestration.engines.probe import ProbeError
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.stock_postgres import running_chain
 from tests.docs.pages import ROOT

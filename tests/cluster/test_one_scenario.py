@@ -6,8 +6,8 @@ import shlex
 import msgspec
 
 from orchestration.config.links import parse_links
-from orchestration.engines.spec import ClusterSpec
-from tests.cluster.test_web import playing
+from orchestration.engines.interface.spec import ClusterSpec
+from tests.cluster.web import playing
 
 SCENARIO = """
 [cluster]

@@ -4,38 +4,16 @@ The package in tests/plugin is installed into a temporary folder, which only the
 """
 
 import json
-import os
-import subprocess
-import sys
 
-import pytest
+from tests.cluster.plugin_site import site, with_packages
+from tests.cluster.tool import Tool
 
-from tests.cluster.tool import ROOT, Tool
+__all__ = ["site"]
 
 CLUSTER = ("--engine", "minidb", "--followers", "2", "--delay", "20:40")
 SHORT = ("--warmup", "100ms", "--duration", "500ms", "--no-locust-html")
 # On a busy machine, a complete run may have no valid latency.
 COMPLETE = {0, 2}
-
-
-@pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    """The folder that the package is installed in. uv builds it without a download."""
-    from uv import find_uv_bin  # noqa: PLC0415 - the default suite collects this file without uv
-
-    folder = tmp_path_factory.mktemp("site")
-    offline = ("--offline", "--no-deps", "--no-cache", "--no-config", "--python", sys.executable)
-    command = [find_uv_bin(), "pip", "install", *offline, "--target", folder, ROOT / "tests/plugin"]
-    subprocess.run(command, check=True, timeout=60)
-    return folder
-
-
-def with_packages(*folders):
-    """Return the variables with which a command finds the packages in these folders."""
-    return {
-        "PYTHONPATH": os.pathsep.join(map(str, folders)),
-        "PATH": os.pathsep.join([*(str(folder / "bin") for folder in folders), os.environ["PATH"]]),
-    }
 
 
 def test_every_command_runs_it_and_its_runs_outlive_it(site, tool, tmp_path):

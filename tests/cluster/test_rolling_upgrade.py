@@ -6,7 +6,7 @@ from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.refusals import Risk, UnsafePromotionError
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import ROOT, plan_cluster
-from tests.compat.test_nodes import HERE, led_by, wait_equal
+from tests.compat.mixed_nodes import HERE, led_by, wait_equal
 
 
 def code_of(version):

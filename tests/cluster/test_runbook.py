@@ -4,8 +4,8 @@ import json
 import shlex
 import subprocess
 
+from tests.cluster.disks import put_on_disks
 from tests.cluster.nodes import wait_until
-from tests.cluster.test_failover import put_on_disks
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 
 

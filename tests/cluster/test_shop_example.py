@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -13,20 +12,12 @@ from pathlib import Path
 import pytest
 
 from orchestration.load.contract.results import decode_histogram, new_histogram
-from orchestration.system.network import free_ports
-from tests.cluster.test_kept_cluster import tool
+from tests.cluster.background import tool
+from tests.cluster.shop_script import DELAY_MS, documented_script
 from tests.docs.pages import ROOT
 
 __all__ = ["tool"]
-DELAY_MS = 50
 COMMITS = {"GET /stock": 0, "POST /cart": 1, "POST /checkout": 5}
-
-
-def documented_script():
-    page = (ROOT / "docs/guides/own-workload.md").read_text(encoding="utf-8")
-    script = re.sub(r"(?m)^\$ ", "", page.partition("### An example")[2].split("```")[1])
-    assert f"--delay {DELAY_MS} " in script
-    return script.replace("28000", str(free_ports(1)[0]))
 
 
 def added_ms(rows, name):

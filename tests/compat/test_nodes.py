@@ -14,7 +14,7 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import cycle, pairwise
 from pathlib import Path
 from zipfile import ZipFile
@@ -25,18 +25,11 @@ from filelock import FileLock
 
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import POLL_S, ROOT, http_client, plan_cluster, wait_until
+from tests.compat.mixed_nodes import HERE, led_by, wait_equal
 
-HERE = Path(__file__).parent
 WRITERS = 2
 THINK_S = 0.01  # between two writes of one client: nodes that start need the processor, too
 LOG_ENTRIES = 20
-
-
-def led_by(cluster, node):
-    """The same nodes, of which another one leads."""
-    others = [other for other in cluster.nodes.values() if other is not node]
-    nodes = {"leader": node} | {f"follower{i}": other for i, other in enumerate(others, 1)}
-    return replace(cluster, nodes=nodes)
 
 
 def promote(cluster, node, **body):
@@ -46,17 +39,6 @@ def promote(cluster, node, **body):
     led = led_by(cluster, node)
     led.wait_connected()
     return led
-
-
-def wait_equal(cluster):
-    """Waits until all nodes hold the same, as they say themselves and as the leader is told."""
-
-    def digests():
-        own = [cluster.client.get(f"{node.url}/digest").json() for node in cluster.nodes.values()]
-        reported = cluster.client.get(f"{cluster.leader.url}/admin/digests").json().values()
-        return {json.dumps(digest["buckets"]) for digest in (*own, *reported)}
-
-    wait_until(lambda: len(digests()) == 1, "all nodes hold the same")
 
 
 # --- what was stored ------------------------------------------------------------------------------

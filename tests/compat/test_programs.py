@@ -14,16 +14,17 @@ import pytest
 
 from orchestration.cli.main import cli, run
 from orchestration.compat import renamed
-from orchestration.engines import faults, registry
-from orchestration.engines.engine import Engine
+from orchestration.engines.base import faults
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.lifecycle import for_failovers, open_cluster
-from orchestration.engines.polling import wait_until
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import read_trial
 from orchestration.runner import benchmark
 from tests.compat import fake_pymongo, released_engine
 from tests.orchestration.clusters import described
-from tests.orchestration.commands.sweep.test_external_engines import swept, write_by
+from tests.orchestration.commands.sweep.external_engines import swept, write_by
 from tests.orchestration.load import conftest
 
 HERE = Path(__file__).parent

@@ -29,7 +29,7 @@ from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, wait_until
-from tests.orchestration.commands.sweep.test_old_runs import measure_nothing
+from tests.orchestration.commands.sweep.unmeasured import measure_nothing
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.kv import KV
-from orchestration.engines.registry import ENGINES
 from tests.compose.engine import compose, compose_commands
 
 

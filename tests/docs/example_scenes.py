@@ -10,12 +10,12 @@ import httpx
 from playwright.sync_api import sync_playwright
 
 from orchestration.system.network import HOST, free_ports
-from tests.browser.test_cluster_page import expect_loss, press
+from tests.browser.live_page import expect_loss, press
 from tests.cluster.drill import advice
 from tests.cluster.drill.patroni import SECRET, running_patroni
-from tests.cluster.test_shop_example import documented_script
-from tests.cluster.test_web import playing
+from tests.cluster.shop_script import documented_script
 from tests.cluster.tool import Tool
+from tests.cluster.web import playing
 from tests.docs.pages import ROOT
 
 SHOP = "docs/examples/shop"

@@ -5,8 +5,8 @@ import re
 from orchestration.commands.advise.requirements import QUANTITY_UNITS
 from orchestration.commands.chaos.report import RULES
 from orchestration.commands.gallery import STORIES
-from orchestration.engines.faults import FAULTS, injectable
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.base.faults import FAULTS, injectable
+from orchestration.engines.interface.registry import ENGINES
 from tests.docs.pages import ROOT, inline_code_of, table_after
 from tests.orchestration.engines.runbooks.memos import memo_for
 

@@ -16,8 +16,8 @@ from orchestration.cli.main import cli
 from orchestration.commands.drill import monitor, pool, reader, records, trigger, writers
 from orchestration.commands.drill.records import NS_PER_S
 from orchestration.commands.drill.sentences import SYMPTOMS
-from orchestration.engines import probe
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface import probe
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
 from orchestration.system import user_command
 from orchestration.system.network import free_ports

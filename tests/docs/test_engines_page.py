@@ -5,7 +5,7 @@ from collections import defaultdict
 
 import yaml
 
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.text import ABSENT
 from tests.docs.pages import ROOT, table_after
 from tests.orchestration.engines.owners import RIGHTS

@@ -1,10 +1,8 @@
 """The commands, options and pages that messages and help texts refer to exist."""
 
-import ast
 import re
 import shlex
 from functools import partial
-from itertools import chain
 
 import pytest
 import uvicorn
@@ -13,20 +11,16 @@ from orchestration.cli.main import cli
 from orchestration.commands.advise import requirements
 from orchestration.config import cluster, limits, links, thresholds, workers
 from orchestration.errors import UsageError
-from tests.docs.pages import ROOT
-from tests.docs.test_commands import (
+from tests.docs.options import (
     LOCUSTS_OWN,
     PGBENCHS_OWN,
     load_options,
     options_of,
     unknown_words,
 )
+from tests.docs.pages import ROOT
+from tests.docs.texts import FILLED_IN, SOURCES, TEXTS
 
-SOURCES = [
-    path for folder in ("kv_app", "orchestration") for path in ROOT.glob(f"{folder}/**/*.py")
-]
-# A placeholder for a message's variable part: a node name, a number or an address.
-FILLED_IN = "7"
 # Words that follow "quorumeter" where a sentence talks about the program itself.
 PROSE = {"command", "did", "lacks", "on", "reads", "to"}
 # Messages refer to these by name, without their required arguments.
@@ -52,34 +46,6 @@ OTHERS = {
     "--scan",
     "--with",
 }
-
-
-def texts_of(source):
-    """The texts of a module that are sentences; docstrings are for its readers."""
-    tree = ast.parse(source)
-    parts = {
-        part
-        for node in ast.walk(tree)
-        for part in (
-            node.values
-            if isinstance(node, ast.JoinedStr)
-            else [node.value]
-            if isinstance(node, ast.Expr)
-            else []
-        )
-    }
-    for node in ast.walk(tree):
-        if node in parts:
-            continue
-        if isinstance(node, ast.JoinedStr):
-            values = (getattr(part, "value", None) for part in node.values)
-            yield "".join(value if isinstance(value, str) else FILLED_IN for value in values)
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str):
-            yield re.sub(r"\{[^}]*\}", FILLED_IN, node.value)
-
-
-FOUND = chain.from_iterable(texts_of(path.read_text("utf-8")) for path in SOURCES)
-TEXTS = sorted({text for text in FOUND if " " in text})
 
 
 @pytest.mark.parametrize("text", [text for text in TEXTS if "quorumeter " in text])

@@ -12,7 +12,7 @@ from kv_app.replica.recovery import EXIT_STORAGE
 from kv_app.roles.node import Node
 from kv_app.settings import Settings
 from tests.docs.pages import ROOT, table_after
-from tests.docs.test_messages import TEXTS
+from tests.docs.texts import TEXTS
 from tests.kv_app.support.nodes import serve
 
 FILE = ROOT / "docs" / "store" / "operations.md"

@@ -19,8 +19,8 @@ from orchestration.commands.rehearsal import records as rehearsal_records
 from orchestration.commands.rehearsal import summary as rehearsal_summary
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.sweep import results as sweep_results
-from orchestration.engines import cluster
 from orchestration.engines.postgres.state import State
+from orchestration.engines.released import cluster
 from orchestration.errors import ExitCode, of_signal
 from orchestration.findings import configurations, threshold_results
 from orchestration.histories.operation import Operation

@@ -1,7 +1,7 @@
 """docs/examples/crash.sh on a real Patroni."""
 
 from orchestration import shell
-from orchestration.engines import faults
+from orchestration.engines.base import faults
 from tests.cluster.drill.drills import running_drill
 from tests.cluster.drill.hosts import KILL, SCRIPT, START, STOP, Hosts
 from tests.cluster.drill.patroni import running_patroni

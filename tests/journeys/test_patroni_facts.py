@@ -4,9 +4,9 @@ from contextlib import closing
 
 import pytest
 
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.patroni import PATRONI
 from orchestration.engines.postgres.probe import PostgresProbe
-from orchestration.engines.runbook import Policy, runbook_of
 from tests.journeys.deployments._patroni import PATIENCE_S, SECRET, SET_QUORUM, running_patroni
 from tests.journeys.user import User
 from tests.journeys.witness import unacknowledged_write, write_once, writing

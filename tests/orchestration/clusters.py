@@ -3,9 +3,9 @@
 from dataclasses import fields
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from orchestration.engines.lifecycle import create_cluster
-from orchestration.engines.spec import Attached, ClusterSpec, Local
 
 _OF_CONTEXT = {field.name for field in fields(ClusterContext)}
 

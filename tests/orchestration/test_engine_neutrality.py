@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINES
 
 ROOT = Path(__file__).parents[2]
 EXEMPT_FOLDERS = ("orchestration/engines", "orchestration/load/drivers", "orchestration/compat")
 # A property such as `is_postgres` on the common class would hide the branch from this test.
-CHECKED_ANYWAY = "orchestration/engines/engine.py"
+CHECKED_ANYWAY = "orchestration/engines/interface/engine.py"
 EXEMPT_CONSTANTS = {
     # Other spellings of option values. The table only translates them.
     "orchestration/config/limits.py": {"SYNONYMS"},

@@ -1,4 +1,4 @@
-"""Conditions are written as conditions: not as factors, and not nested within an expression."""
+"""Conditions are neither factors nor nested in an expression, and tests are independent."""
 
 import ast
 import re
@@ -68,3 +68,10 @@ def test_nothing_is_multiplied_by_a_condition_and_no_conditional_expression_is_n
         for line in compressed_lines(path.read_text(encoding="utf-8"))
     ]
     assert not places, f"Use an `if` statement at {', '.join(places)}."
+
+
+def test_no_test_module_is_imported():
+    """What several tests share belongs in a file of its own."""
+    importing = re.compile(r"^ *from tests\S*(\.| import )test_", re.MULTILINE)
+    paths = ROOT.glob("tests/**/*.py")
+    assert not [path for path in paths if importing.search(path.read_text(encoding="utf-8"))]

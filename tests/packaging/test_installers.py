@@ -7,7 +7,7 @@ import pytest
 from kv_app import __version__
 from tests.cluster.drill import advice
 from tests.cluster.tool import ROOT
-from tests.orchestration.cli.test_installation import PROGRAM, follow_advice_of_runner, write_wheel
+from tests.orchestration.cli.installing import PROGRAM, follow_advice_of_runner, write_wheel
 from tests.packaging.user import GIT_URL, SHORT_SWEEP, User, build_distributions
 
 PLATFORMS = (

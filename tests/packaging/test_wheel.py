@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_kept_cluster import served
-from tests.cluster.test_web import Web
+from tests.cluster.background import served
 from tests.cluster.tool import ROOT
+from tests.cluster.web import Web
 from tests.docs.pages import code_after, links_of
 from tests.packaging.failover import mariadb_to_drill
 from tests.packaging.user import User, build_distributions

@@ -11,9 +11,9 @@ import psycopg
 import pytest
 
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import holds_within, wait_until
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.polling import holds_within, wait_until
 from orchestration.runner.application import running_application
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.tool import Tool

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.config.scenario import PlannedTrial, Scenario
-from orchestration.engines.replica_check import Parity
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import ClusterInfo
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import ClusterInfo
 from orchestration.findings.validity import refusal
 from orchestration.runs.records import MachineUse, TrialRow
 from orchestration.system.cores import Cores

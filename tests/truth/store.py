@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import ClusterError
 from orchestration.load.contract.plan import Share
 from orchestration.load.contract.workload import arrival_offsets_ns

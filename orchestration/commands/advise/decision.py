@@ -8,7 +8,7 @@ from orchestration.commands.advise.cost import is_cost_known
 from orchestration.commands.advise.evidence import Ending
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN, Advice, Option
-from orchestration.engines.runbook import replication_of, runbook_of
+from orchestration.engines.interface.runbook import replication_of, runbook_of
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
 from orchestration.text import exact, series

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from orchestration.commands.estimate.report import EstimateRun
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.engines.base.faults import SILENT_FOLLOWER
+from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.errors import UsageError
 from orchestration.findings.wording import workload
 from orchestration.report.markup import literal
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from orchestration.commands.chaos.results import ChaosSummary
     from orchestration.config.custom_workload import CustomWorkload
-    from orchestration.engines.spec import Ack, ClusterSpec, Difference
+    from orchestration.engines.interface.spec import Ack, ClusterSpec, Difference
     from orchestration.runs.records import Run
 
 # If two runs differ in one of these, the same k means something else in each.

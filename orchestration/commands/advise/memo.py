@@ -22,8 +22,8 @@ from orchestration.commands.advise.requirements import (
     tested_figure,
 )
 from orchestration.commands.chaos.results import failovers_with_loss
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.runbook import Policy, candidates_of, runbook_of
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.runbook import Policy, candidates_of, runbook_of
 from orchestration.findings.wording import percent_change
 from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from orchestration.commands.advise.summary import Advice, Option
-    from orchestration.engines.runbook import Runbook, Step
+    from orchestration.engines.interface.runbook import Runbook, Step
 
 UNKNOWN_COST = "The added latency is not known. It requires a reliable sweep of this k and of k=0."
 

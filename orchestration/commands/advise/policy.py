@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from orchestration.analysis.guarantees import Layout, guarantees, majority_quorum
 from orchestration.commands.advise.summary import Advice, ExistingCluster, Option
-from orchestration.engines.engine import Engine
-from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.report.markup import code
 from orchestration.runs.engines import recorded_engine
 

@@ -15,7 +15,7 @@ from orchestration.commands.advise.policy import is_measured_differently, policy
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.advise.tables import cautions_of, tables
 from orchestration.config.limits import format_quorums
-from orchestration.engines.runbook import runbook_of
+from orchestration.engines.interface.runbook import runbook_of
 from orchestration.report.document import (
     Caution,
     Chart,

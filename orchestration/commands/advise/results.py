@@ -36,8 +36,8 @@ from orchestration.commands.advise.summary import (
 )
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
-from orchestration.engines.engine import Engine
-from orchestration.engines.runbook import runbook_of
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.findings.waiting import doubt_about_wait
 from orchestration.findings.wording import piloted_options, request_noun, workload

@@ -30,7 +30,7 @@ from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
-from orchestration.engines.identity import Relation
+from orchestration.engines.interface.identity import Relation
 from orchestration.errors import UsageError
 from orchestration.report.markup import literal
 from orchestration.runs.records import Run

@@ -21,9 +21,9 @@ from orchestration.commands.rehearsal.results import read as read_rehearsal
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.report import read as read_search
 from orchestration.commands.saturate.results import SearchRun
-from orchestration.engines.identity import Identity, identify
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.identity import Identity, identify
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.runs import folder
 from orchestration.runs.engines import recorded_engine

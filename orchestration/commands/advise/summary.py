@@ -11,7 +11,7 @@ from orchestration.commands.rehearsal.summary import Reads
 from orchestration.commands.saturate.results import SearchOutcome
 from orchestration.config.rehearsal import Fault
 from orchestration.config.requirements import Requirement
-from orchestration.engines.revealed import Revealed
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.findings.configurations import Configuration
 from orchestration.text import plural
 

@@ -22,7 +22,7 @@ from orchestration.commands.chaos.results import (
     losses_in_words,
 )
 from orchestration.commands.saturate.results import sustained_in_words
-from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.findings.wording import percent_change, with_interval
 from orchestration.report.document import (
     Caution,

@@ -15,11 +15,11 @@ from orchestration.commands.chaos.clients import Clients
 from orchestration.commands.chaos.pilot import measure_cpu_share
 from orchestration.commands.chaos.plan import CLIENTS
 from orchestration.commands.chaos.results import HISTORIES, Round
-from orchestration.engines import faults, journal
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.base import faults, journal
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.lifecycle import for_failovers, open_cluster
-from orchestration.engines.polling import wait_until
 from orchestration.errors import ClusterError
 from orchestration.load.contract.clients import ClientsPlan
 from orchestration.load.contract.plan import NS_PER_S
@@ -31,9 +31,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from orchestration.commands.chaos.plan import ChaosPlan, PlannedFault
-    from orchestration.engines.faults import Fault
-    from orchestration.engines.protocol import FailoverCluster
-    from orchestration.engines.status import Node
+    from orchestration.engines.base.faults import Fault
+    from orchestration.engines.interface.protocol import FailoverCluster
+    from orchestration.engines.interface.status import Node
     from orchestration.runs.folder import RunFolder
     from orchestration.system.interrupt import SignalGuard
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from orchestration.commands.chaos import results
 from orchestration.commands.chaos.results import SHOWN_S, STEP_S, ChaosRun, fault_name
-from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.report import charts, history_chart, sections
 from orchestration.report.charts import MAIN_SIZE_INCHES, PALE, VERMILLION
 from orchestration.report.document import Chart, Curves

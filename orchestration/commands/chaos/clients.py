@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from orchestration.engines.status import Node
+from orchestration.engines.interface.status import Node
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelClosedError, InvalidMessageError
 from orchestration.load.contract.clients import MAX_REPLY_BYTES, MODULE, ClientsPlan, LossCheck

@@ -29,10 +29,10 @@ from orchestration.commands.chaos.results import (
     violations,
 )
 from orchestration.engines.base.programs import availability
-from orchestration.engines.capabilities import WarnsOwner
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.capabilities import WarnsOwner
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.registry import find
 from orchestration.engines.lifecycle import inspect_cluster
-from orchestration.engines.registry import find
 from orchestration.errors import ClusterError, UsageError
 from orchestration.runner.clusters import confirm, password_of
 from orchestration.runner.lifecycle import ActiveRun
@@ -54,8 +54,8 @@ if TYPE_CHECKING:
     from orchestration.commands.chaos.campaign import FinalState
     from orchestration.commands.chaos.plan import ChaosPlan, ChaosRequest, PlannedFault
     from orchestration.commands.chaos.results import Part, Round
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.interface.protocol import Cluster
+    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.runner.outcome import RunOutcome
 
 

@@ -13,11 +13,11 @@ from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_quorums
-from orchestration.engines import manifests
-from orchestration.engines.engine import OWN_RULE, Engine
-from orchestration.engines.faults import FAULTS, SILENT_FOLLOWER, Fault, injectable
-from orchestration.engines.registry import all_engines, find
-from orchestration.engines.spec import DELAY_MODELS, NO_DELAY_MS, ClusterSpec
+from orchestration.engines.base.faults import FAULTS, SILENT_FOLLOWER, Fault, injectable
+from orchestration.engines.interface.engine import OWN_RULE, Engine
+from orchestration.engines.interface.registry import all_engines, find
+from orchestration.engines.interface.spec import DELAY_MODELS, NO_DELAY_MS, ClusterSpec
+from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, exact, plural, series
@@ -25,7 +25,7 @@ from orchestration.text import count, exact, plural, series
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from orchestration.engines.status import ClusterInfo, Quorum
+    from orchestration.engines.interface.status import ClusterInfo, Quorum
 
 DEFAULT_FAULTS: tuple[Fault, ...] = ("crash", "isolate")
 DEFAULT_KILLS = 10

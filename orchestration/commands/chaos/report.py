@@ -11,9 +11,9 @@ from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.results import ChaosRun, fault_name, in_own_words, read, summarise
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_quorums
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import MEANINGS, SILENT_FOLLOWER
-from orchestration.engines.registry import DEFAULT_ENGINE
+from orchestration.engines.base.faults import MEANINGS, SILENT_FOLLOWER
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.registry import DEFAULT_ENGINE
 from orchestration.errors import OF_VERDICT, ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.report import junit, sections

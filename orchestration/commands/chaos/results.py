@@ -19,10 +19,10 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos.next_command import suggest
 from orchestration.commands.chaos.plan import ChaosPlan
 from orchestration.config.limits import format_quorums
-from orchestration.engines import manifests
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import SILENT_FOLLOWER
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.base.faults import SILENT_FOLLOWER
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation, unwritten
 from orchestration.histories.register import check_register
@@ -38,7 +38,7 @@ from orchestration.text import ABSENT, count, exact, fixed, plural, series, shar
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from orchestration.engines.engine import Engine
+    from orchestration.engines.interface.engine import Engine
 
 
 # --------------------------------------------------------------------------------------------------

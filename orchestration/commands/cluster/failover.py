@@ -11,7 +11,8 @@ from rich.text import Text
 
 from orchestration.commands.cluster.output import print_candidates, print_document, print_line
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines.administration import (
+from orchestration.engines.background import lookup
+from orchestration.engines.interface.administration import (
     Administration,
     FailoverRequest,
     FailoverResult,
@@ -22,8 +23,7 @@ from orchestration.engines.administration import (
     Refusal,
     administer,
 )
-from orchestration.engines.background import lookup
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
 from orchestration.errors import ClusterError, ExitCode, OutcomeUnknownError
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, print_problem

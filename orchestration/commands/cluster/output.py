@@ -7,7 +7,7 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
-from orchestration.engines.administration import NodeTable
+from orchestration.engines.interface.administration import NodeTable
 from orchestration.system.terminal import make_console, print_json, print_whole
 
 

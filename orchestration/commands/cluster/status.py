@@ -14,10 +14,10 @@ from orchestration.commands.cluster.output import (
     print_overview,
 )
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines.administration import Administration, administer
 from orchestration.engines.background import lookup
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.replica_check import Parity
+from orchestration.engines.interface.administration import Administration, administer
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
 from orchestration.runner.clusters import identify_cluster, password_of
 from orchestration.system.terminal import (

@@ -9,9 +9,9 @@ from orchestration.config.cluster import ClusterRequest, check_quorums
 from orchestration.engines.background import lookup
 from orchestration.engines.background.base import Background
 from orchestration.engines.base.programs import availability
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
-from orchestration.engines.spec import ClusterSpec, Local
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec, Local
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note, print_problem

@@ -18,8 +18,8 @@ from orchestration.commands.compare.report import NAME, RUN_COLOURS
 from orchestration.commands.drill import records, sentences
 from orchestration.commands.drill.results import summarise
 from orchestration.commands.drill.summary import DrillSummary
-from orchestration.engines.identity import Identity, Relation, identify
-from orchestration.engines.registry import find
+from orchestration.engines.interface.identity import Identity, Relation, identify
+from orchestration.engines.interface.registry import find
 from orchestration.errors import ExitCode
 from orchestration.report import charts
 from orchestration.report.document import (

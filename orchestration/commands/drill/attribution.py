@@ -14,7 +14,7 @@ from orchestration.commands.drill.outages import MERGE_NS, Outage, OutageTracker
 from orchestration.commands.drill.records import Attempt, Check, difference
 from orchestration.commands.drill.summary import UNOBSERVED
 from orchestration.commands.drill.timing import PAUSE_NS, PROBE_NS
-from orchestration.engines.probe import Symptom
+from orchestration.engines.interface.probe import Symptom
 
 _NAMES: Final = (UNOBSERVED, *(symptom.value for symptom in Symptom))
 

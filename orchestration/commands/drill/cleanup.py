@@ -20,9 +20,9 @@ from orchestration.commands.drill import records, table
 from orchestration.commands.drill.outages import OutageTracker
 from orchestration.commands.drill.records import Attempt, Check, DrillPlan, DrillRun
 from orchestration.config.target import PASSWORD_VARIABLE, mask_passwords, passwords_in_environment
-from orchestration.engines import journal
-from orchestration.engines.journal import DrillTable
-from orchestration.engines.probe import (
+from orchestration.engines.base import journal
+from orchestration.engines.base.journal import DrillTable
+from orchestration.engines.interface.probe import (
     RESPONSE_TIMEOUT_S,
     Probe,
     ProbeError,
@@ -30,8 +30,8 @@ from orchestration.engines.probe import (
     Symptom,
     probe_class,
 )
-from orchestration.engines.registry import find
-from orchestration.engines.spec import Attached, ClusterSpec
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.histories.operation import Outcome
 from orchestration.runner.clusters import password_of

@@ -18,8 +18,8 @@ from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.records import HISTORY_BYTES_PER_WRITE, DrillPlan, DrillRun
 from orchestration.config.target import engine_at, mask_passwords
-from orchestration.engines import journal
-from orchestration.engines.probe import (
+from orchestration.engines.base import journal
+from orchestration.engines.interface.probe import (
     RESPONSE_TIMEOUT_S,
     TABLE_PREFIX,
     Probe,
@@ -28,8 +28,8 @@ from orchestration.engines.probe import (
     Session,
     Symptom,
 )
-from orchestration.engines.registry import find
-from orchestration.engines.spec import Attached, ClusterSpec
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError, ExitCode, QuorumeterError, UsageError, of_signal
 from orchestration.runner.clusters import confirm
 from orchestration.runner.lifecycle import ActiveRun, now

@@ -12,7 +12,7 @@ from orchestration.commands.drill.outages import MERGE_NS, OutageTracker
 from orchestration.commands.drill.records import NS_PER_S, Attempt
 from orchestration.commands.drill.summary import Delay, DelayCause
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS, STEADY_PROBE_NS
-from orchestration.engines.probe import CONNECT_TIMEOUT_S, Symptom
+from orchestration.engines.interface.probe import CONNECT_TIMEOUT_S, Symptom
 from orchestration.histories.operation import Outcome
 
 LOGINS: Final = "logins"

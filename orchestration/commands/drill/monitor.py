@@ -23,7 +23,7 @@ from orchestration.commands.drill.series import LEAD_NS
 from orchestration.commands.drill.trigger import output_of, run_trigger
 from orchestration.commands.drill.writers import Writers
 from orchestration.config.target import mask_passwords
-from orchestration.engines.probe import Probe, ProbeError, Symptom
+from orchestration.engines.interface.probe import Probe, ProbeError, Symptom
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.request_log import clock_ns
 from orchestration.runner.progress import REFRESH_PER_S

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, Start
-from orchestration.engines.probe import Symptom
+from orchestration.engines.interface.probe import Symptom
 
 # A gap between acknowledgments is an outage if it exceeds the interval between writes by this much.
 MIN_STALL_NS: Final = NS_PER_S

@@ -20,7 +20,7 @@ from typing import Final
 from orchestration.commands.drill import table
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun, Reads
 from orchestration.commands.drill.timing import DRAIN_NS
-from orchestration.engines.probe import Probe, ProbeError, Session
+from orchestration.engines.interface.probe import Probe, ProbeError, Session
 
 TURN_S: Final = 1.0
 MAX_CONNECTIONS: Final = 8

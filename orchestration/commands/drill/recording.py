@@ -21,7 +21,7 @@ from orchestration.commands.drill.records import (
 )
 from orchestration.commands.drill.timing import PAUSE_NS
 from orchestration.config.target import mask_passwords
-from orchestration.engines.probe import Probe, ProbeError, Symptom
+from orchestration.engines.interface.probe import Probe, ProbeError, Symptom
 from orchestration.histories.operation import Kind, Outcome
 
 MAX_ERROR_CHARACTERS: Final = 200

@@ -17,8 +17,8 @@ import msgspec
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.requirements import Requirement
 from orchestration.config.thresholds import COMPARISONS
-from orchestration.engines.probe import TABLE_PREFIX, Replication, Symptom
-from orchestration.engines.revealed import Revealed
+from orchestration.engines.interface.probe import TABLE_PREFIX, Replication, Symptom
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation
 from orchestration.load.contract import request_log

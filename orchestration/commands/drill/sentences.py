@@ -16,7 +16,7 @@ from orchestration.commands.drill.summary import (
     RequirementResult,
 )
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS
-from orchestration.engines.probe import Symptom, address_of_server
+from orchestration.engines.interface.probe import Symptom, address_of_server
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
 from orchestration.text import count, fixed, ms, seconds, share

@@ -8,7 +8,13 @@ from contextlib import closing
 from typing import Final, TypeVar
 
 from orchestration.commands.drill.records import Attempt, Check, Ranges, Setting, extend
-from orchestration.engines.probe import MissingTableError, Probe, ProbeError, Session, Symptom
+from orchestration.engines.interface.probe import (
+    MissingTableError,
+    Probe,
+    ProbeError,
+    Session,
+    Symptom,
+)
 from orchestration.histories.operation import Outcome
 
 MARKER: Final = 0

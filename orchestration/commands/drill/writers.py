@@ -29,7 +29,7 @@ from orchestration.commands.drill.pool import Idle, Inbox, Pending, Pool
 from orchestration.commands.drill.recording import Clock, History, Logins
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS, PROBE_NS, STEADY_PROBE_NS
-from orchestration.engines.probe import Probe, ProbeError, Session, Symptom
+from orchestration.engines.interface.probe import Probe, ProbeError, Session, Symptom
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
 

@@ -18,8 +18,8 @@ from orchestration.commands.estimate.report import RUN_TYPE, EstimateRun, docume
 from orchestration.commands.estimate.results import GRACE_S, Activity, estimate_costs, waits
 from orchestration.config.limits import WATCHED
 from orchestration.config.request import DEFAULT_OUT
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.spec import Attached, ClusterSpec
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import new_histogram
 from orchestration.report.media import print_document
@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from rich.console import Console
 
     from orchestration.commands.estimate.results import Prices
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.observer import Observer, ReplicationState
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.observer import Observer, ReplicationState
 
 # The commit rate varies, so a suggested duration is longer than the one that would just suffice.
 DURATION_MARGIN = 1.2

@@ -5,8 +5,8 @@ from pathlib import Path
 import msgspec
 
 from orchestration.commands.estimate.results import Prices, Wait
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ExitCode
 from orchestration.report.document import Caution, Column, Document, Result, Table, words
 from orchestration.report.markup import literal

@@ -19,11 +19,11 @@ from orchestration.commands.rehearsal.faults import Deployment, port_of
 from orchestration.commands.rehearsal.records import APP_LOG, FAULT_FILE, FaultRecord, RehearsalPlan
 from orchestration.commands.rehearsal.watch import Watch
 from orchestration.config.rehearsal import FAILOVERS, Fault
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.probe import Probe, probe_class
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.lifecycle import for_failovers, open_cluster
-from orchestration.engines.probe import Probe, probe_class
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ExitCode
 from orchestration.report.markup import plain
 from orchestration.runner.application import check_host_is_free, running_application
@@ -40,7 +40,7 @@ from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
     from orchestration.commands.drill.application import Application
-    from orchestration.engines.capabilities import RunsScripts
+    from orchestration.engines.interface.capabilities import RunsScripts
 
 LONGEST_DRILL_S: Final = 86_400.0
 

@@ -7,9 +7,9 @@ from urllib.parse import urlsplit
 
 from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.config.rehearsal import FAILOVERS, Fault
-from orchestration.engines import faults
-from orchestration.engines.capabilities import HasWritableFollowers
-from orchestration.engines.protocol import FailoverCluster
+from orchestration.engines.base import faults
+from orchestration.engines.interface.capabilities import HasWritableFollowers
+from orchestration.engines.interface.protocol import FailoverCluster
 
 
 @dataclass(frozen=True, slots=True)

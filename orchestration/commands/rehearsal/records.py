@@ -13,7 +13,7 @@ from orchestration.commands.drill.records import DrillManifest
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.rehearsal import Fault
 from orchestration.config.requirements import Requirement
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_json
 from orchestration.runs.records import RunHeader, read_manifest

@@ -16,7 +16,7 @@ from orchestration.commands.rehearsal.records import APP_LOG, RehearsalRun
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.config.limits import format_duration
 from orchestration.config.rehearsal import MEANINGS
-from orchestration.engines.registry import find
+from orchestration.engines.interface.registry import find
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.report import junit, sections
 from orchestration.report.document import (

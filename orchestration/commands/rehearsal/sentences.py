@@ -7,7 +7,7 @@ from orchestration.commands.drill import application_sentences
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.rehearsal.records import LINGER_S, Connections
 from orchestration.commands.rehearsal.summary import FaultResult
-from orchestration.engines.engine import Engine
+from orchestration.engines.interface.engine import Engine
 from orchestration.report.document import Caution
 from orchestration.report.markup import code
 from orchestration.text import ABSENT, count, seconds, series, share

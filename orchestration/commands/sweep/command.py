@@ -27,7 +27,7 @@ from orchestration.config.scenario import (
     records_of,
 )
 from orchestration.config.workers import Address
-from orchestration.engines import manifests
+from orchestration.engines.released import manifests
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.foreseen import foreseen
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from orchestration.config.scenario import PlannedTrial
-    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.runs.pilot import Pilot
     from orchestration.runs.records import Run
 

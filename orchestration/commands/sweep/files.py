@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from orchestration.commands.sweep.results import Summary
-    from orchestration.engines.replica_check import ReplicaParity
+    from orchestration.engines.interface.replica_check import ReplicaParity
     from orchestration.findings.configurations import Configuration
     from orchestration.report.junit import Fault
     from orchestration.runs.records import Run, TrialRow

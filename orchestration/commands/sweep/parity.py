@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from orchestration.commands.sweep.derived import trials_run
-from orchestration.engines.replica_check import ParityStatus, ReplicaParity
+from orchestration.engines.interface.replica_check import ParityStatus, ReplicaParity
 from orchestration.findings import wording
 from orchestration.findings.configurations import PARITIES
 from orchestration.report import sections

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Final
 
 from orchestration.analysis.guarantees import guarantees, layout_of
 from orchestration.analysis.links import links_per_follower, same_links
-from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.findings.wording import engine_of, is_attached
 from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
 
 if TYPE_CHECKING:
     from orchestration.analysis.guarantees import Guarantees
-    from orchestration.engines.engine import Engine
+    from orchestration.engines.interface.engine import Engine
     from orchestration.runs.records import Run, TrialRow
 
 # The acknowledgment modes in which followers have a write on disk.

@@ -27,10 +27,10 @@ from orchestration.commands.web.workload import (
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import CustomRequest
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
-from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import find
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError, UsageError
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
@@ -81,13 +81,9 @@ def serve(
         )
         if custom is not None:
             prepare(custom, workload.init_file, target)
-        cluster = target.cluster
-        controller = target.controller
-        engine = find(target.spec.engine)
-        port = _free_port(host, web_port)
-        secret = secrets.token_urlsafe(16) if web_host else ""
-        key = secrets.token_hex(16)
-        url = f"http://{HOST if host == EVERYWHERE else host}:{port}"
+        cluster, controller, engine = target.cluster, target.controller, find(target.spec.engine)
+        port, secret = _free_port(host, web_port), secrets.token_urlsafe(16) if web_host else ""
+        key, url = secrets.token_hex(16), f"http://{HOST if host == EVERYWHERE else host}:{port}"
         client = httpx.Client(
             base_url=url, headers={"Authorization": key}, trust_env=False, timeout=STEER_TIMEOUT_S
         )
@@ -111,8 +107,7 @@ def serve(
         command = locust_command(custom, target, host, port)
         variables = {live.KEY_VARIABLE: key, live.SECRET_VARIABLE: secret}
         variables |= load_variables(custom, target)
-        log_path = folder / "locust.log"
-        threads = stack.enter_context(ThreadPoolExecutor())
+        log_path, threads = folder / "locust.log", stack.enter_context(ThreadPoolExecutor())
         with guard.held():
             locust = processes.spawn(
                 command, locust_environment(folder) | variables, log_path, has_pipes=True

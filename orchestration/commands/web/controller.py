@@ -13,8 +13,10 @@ from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.waits import RecentWaits
 from orchestration.commands.web.wording import failover_refusal, promotion_refusal
 from orchestration.config.links import as_option
+from orchestration.engines.base.derived_status import status_of
 from orchestration.engines.base.local import TooFewError
-from orchestration.engines.capabilities import (
+from orchestration.engines.base.node_actions import REPAIRS, apply_action
+from orchestration.engines.interface.capabilities import (
     ForceRequiredError,
     InjectsFaults,
     Promotes,
@@ -23,12 +25,10 @@ from orchestration.engines.capabilities import (
     SetsLinks,
     SetsQuorum,
 )
-from orchestration.engines.derived_status import status_of
-from orchestration.engines.engine import OWN_RULE, Engine
-from orchestration.engines.node_actions import REPAIRS, apply_action
-from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.status import ClusterStatus, NodeState, NodeStatus, Promotion
+from orchestration.engines.interface.engine import OWN_RULE, Engine
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.status import ClusterStatus, NodeState, NodeStatus, Promotion
 from orchestration.errors import ClusterError
 from orchestration.load.contract.live import Click
 from orchestration.system.terminal import print_note

@@ -12,7 +12,7 @@ import msgspec
 
 from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.page import PageModel
-from orchestration.engines.engine import OWN_RULE, Engine
+from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live

@@ -13,8 +13,8 @@ from orchestration.commands.web.losses import Ledger, Loss
 from orchestration.commands.web.suggestion import Sweep
 from orchestration.commands.web.view import Card, Failover, View
 from orchestration.config.custom_workload import CustomKind
-from orchestration.engines.engine import Engine
-from orchestration.engines.status import NodeState
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.status import NodeState
 from orchestration.load.contract.live import Named, Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
 from orchestration.load.contract.results import OTHER_REQUESTS, LatencyCounts

@@ -11,8 +11,8 @@ from orchestration.commands.web.view import View
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.options import cluster_options, workload_options
 from orchestration.config.request import DEFAULT_DURATION_S, DEFAULT_TRIALS
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.load.contract.live import Offered
 from orchestration.load.contract.passwords import has_password
 from orchestration.text import count

@@ -10,12 +10,12 @@ from orchestration.commands.web.controller import Controller
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.background import lookup
 from orchestration.engines.base.programs import availability
-from orchestration.engines.capabilities import SetsLinks
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.capabilities import SetsLinks
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ClusterError, UsageError
 from orchestration.runner.clusters import (
     ask_consent,

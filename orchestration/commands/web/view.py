@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
-from orchestration.engines.status import NodeState
+from orchestration.engines.interface.status import NodeState
 
 
 @dataclass(slots=True)

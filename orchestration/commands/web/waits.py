@@ -6,7 +6,7 @@ from statistics import median_low
 
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.web.view import View
-from orchestration.engines.status import Acknowledgments
+from orchestration.engines.interface.status import Acknowledgments
 
 # Waits and shares cover the writes of this many polls: about five seconds.
 RECENT_POLLS = 10

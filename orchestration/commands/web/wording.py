@@ -5,8 +5,8 @@ from typing import Literal, NamedTuple
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.commands.web.view import Card, Failover, View
-from orchestration.engines.engine import Engine
-from orchestration.engines.status import NodeState
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.status import NodeState
 from orchestration.text import count, plural
 
 Tone = Literal["safe", "lost", "at-risk", "unchecked"]

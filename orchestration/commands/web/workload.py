@@ -7,8 +7,8 @@ from orchestration.commands.web.target import Target
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
 from orchestration.config.target import PASSWORD_VARIABLE
-from orchestration.engines.capabilities import RunsScripts
-from orchestration.engines.registry import find
+from orchestration.engines.interface.capabilities import RunsScripts
+from orchestration.engines.interface.registry import find
 from orchestration.errors import UsageError
 from orchestration.load.contract.locustfile import PROGRAM
 from orchestration.runner.custom import read_locustfile

@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import ClassVar, Self
 
-from orchestration.engines import node_actions
-from orchestration.engines.administration import Administration
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.state import StateFile
+from orchestration.engines.base import node_actions
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.administration import Administration
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.input_files import STATE, read_bytes
 from orchestration.system import processes

@@ -17,12 +17,12 @@ from pkgutil import resolve_name
 import msgspec
 
 from orchestration.engines.background.base import Background
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import SUPERVISED, Engine
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.registry import find, known
-from orchestration.engines.spec import ClusterSpec, Compose, Local
-from orchestration.engines.state import StateFile, replace_file, state_folder
+from orchestration.engines.base.state import StateFile, replace_file, state_folder
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import SUPERVISED, Engine
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.registry import find, known
+from orchestration.engines.interface.spec import ClusterSpec, Compose, Local
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark

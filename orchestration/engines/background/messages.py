@@ -6,11 +6,11 @@ from typing import Any, Literal
 
 import msgspec
 
-from orchestration.engines import capabilities
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.state import StateFile
-from orchestration.engines.status import Node
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface import capabilities
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import Node
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.system.processes import Place, ProcessMark
 

@@ -18,11 +18,11 @@ from orchestration.engines.background.messages import (
     Reply,
     read_record,
 )
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.registry import known
-from orchestration.engines.replica_check import Parity
-from orchestration.engines.state import StateFile
-from orchestration.engines.status import ClusterInfo, Node, Quorum
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.registry import known
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.status import ClusterInfo, Node, Quorum
 from orchestration.errors import ClusterError, OutcomeUnknownError
 from orchestration.json_lines import Channel, ChannelError
 from orchestration.system import processes

@@ -12,18 +12,18 @@ from urllib.parse import urlsplit
 
 import psutil
 
-from orchestration.engines.administration import Administration
 from orchestration.engines.background.base import Background, already_running, why_not_visible
 from orchestration.engines.background.messages import Failure, Launch, Record, Reply, read_record
 from orchestration.engines.background.proxy import ClusterProxy
 from orchestration.engines.base import ownership
 from orchestration.engines.base.administration import ClusterAdministration
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.polling import holds_within
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.startup import running_cluster, without_client_variables
-from orchestration.engines.state import StateFile
+from orchestration.engines.base.startup import running_cluster, without_client_variables
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.administration import Administration
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelError
 from orchestration.system import processes

@@ -31,12 +31,12 @@ from orchestration.engines.background.messages import (
     read_record,
 )
 from orchestration.engines.base.operations import change_keys
-from orchestration.engines.capabilities import ElectsLeader, SetsQuorum
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.registry import find
-from orchestration.engines.startup import new_cluster, running_cluster
-from orchestration.engines.state import StateFile
-from orchestration.engines.status import NodeState
+from orchestration.engines.base.startup import new_cluster, running_cluster
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.capabilities import ElectsLeader, SetsQuorum
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.status import NodeState
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.json_lines import Channel, ChannelError
 from orchestration.system import processes

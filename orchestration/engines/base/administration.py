@@ -9,9 +9,11 @@ from typing import Any
 
 import msgspec
 
-from orchestration.engines import failover_wording as wording
-from orchestration.engines import faults
-from orchestration.engines.administration import (
+from orchestration.engines.base import failover_wording as wording
+from orchestration.engines.base import faults
+from orchestration.engines.base.derived_status import status_of
+from orchestration.engines.base.operations import change_keys
+from orchestration.engines.interface.administration import (
     Administration,
     FailoverPlan,
     FailoverRequest,
@@ -24,16 +26,14 @@ from orchestration.engines.administration import (
     Refusal,
     StatusReport,
 )
-from orchestration.engines.base.operations import change_keys
-from orchestration.engines.capabilities import PrefersFollower
-from orchestration.engines.derived_status import status_of
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.polling import holds_within, wait_until
-from orchestration.engines.protocol import Cluster, FailoverCluster, for_failovers
-from orchestration.engines.registry import find
-from orchestration.engines.replica_check import Parity
-from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
-from orchestration.engines.status import ClusterStatus, NodeState, NodeStatus
+from orchestration.engines.interface.capabilities import PrefersFollower
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.polling import holds_within, wait_until
+from orchestration.engines.interface.protocol import Cluster, FailoverCluster, for_failovers
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
+from orchestration.engines.interface.status import ClusterStatus, NodeState, NodeStatus
 from orchestration.errors import ClusterError, UsageError, bad_value
 from orchestration.system.terminal import print_note
 from orchestration.text import count, ms, plural

@@ -9,29 +9,33 @@ from collections.abc import Callable, Mapping
 from functools import cached_property, partial
 from typing import ClassVar, NamedTuple
 
-from orchestration.engines import journal
-from orchestration.engines import released_journal as released
+from orchestration.engines.base import journal
+from orchestration.engines.base import released_journal as released
 from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.derived_status import observe
 from orchestration.engines.base.quorum_command import (
     ClientQuorumCommand,
     QuorumCommand,
     ServerQuorumCommand,
     refuse_unrestored,
 )
-from orchestration.engines.capabilities import CountsClientWaits, ShowsQuorum, positions_of
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.derived_status import observe
-from orchestration.engines.engine import Engine
-from orchestration.engines.replica_check import (
+from orchestration.engines.interface.capabilities import (
+    CountsClientWaits,
+    ShowsQuorum,
+    positions_of,
+)
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.replica_check import (
     SETTLE_TIMEOUT_S,
     Parity,
     ReplicaParity,
     compare_positions,
     nothing_compared,
 )
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.spec import Attached, ClusterSpec
-from orchestration.engines.status import (
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.spec import Attached, ClusterSpec
+from orchestration.engines.interface.status import (
     ClusterInfo,
     ClusterStatus,
     Positions,

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable
 
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import NodeState
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import NodeState
 from orchestration.errors import ClusterError
 
 ClusterFactory = Callable[[Engine, ClusterSpec, ClusterContext], Cluster]

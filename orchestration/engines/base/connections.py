@@ -5,9 +5,9 @@ from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
 from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec
 
 C = TypeVar("C")
 

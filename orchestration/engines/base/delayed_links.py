@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelError
 from orchestration.system import processes

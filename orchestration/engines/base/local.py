@@ -17,15 +17,15 @@ from msgspec.structs import replace
 
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.delayed_links import DelayedLinks
+from orchestration.engines.base.derived_status import observe
 from orchestration.engines.base.ownership import make_home, reachable, unprivileged
 from orchestration.engines.base.programs import find_program, version_of
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.derived_status import observe
-from orchestration.engines.engine import Engine
-from orchestration.engines.polling import wait_until
-from orchestration.engines.runbook import Policy
-from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec, Local
-from orchestration.engines.status import (
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.runbook import Policy
+from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec, Local
+from orchestration.engines.interface.status import (
     ClusterInfo,
     ClusterStatus,
     Node,

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from typing import Any
 
-from orchestration.engines.engine import Engine
+from orchestration.engines.interface.engine import Engine
 from orchestration.errors import ClusterError
 from orchestration.load.drivers.base import (  # noqa: TID251 - key-value drivers need no gevent
     Delete,

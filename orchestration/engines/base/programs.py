@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from orchestration.engines.engine import Engine, Program
+from orchestration.engines.interface.engine import Engine, Program
 from orchestration.errors import ClusterError
 from orchestration.installation import command_to_install
 

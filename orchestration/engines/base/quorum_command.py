@@ -10,10 +10,14 @@ from pathlib import Path
 from typing import Final
 
 from orchestration import shell
-from orchestration.engines import journal
-from orchestration.engines.capabilities import CountsClientWaits, ShowsQuorum, quorum_setting_of
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.polling import holds_within
+from orchestration.engines.base import journal
+from orchestration.engines.interface.capabilities import (
+    CountsClientWaits,
+    ShowsQuorum,
+    quorum_setting_of,
+)
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import holds_within
 from orchestration.errors import ClusterError
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.system import user_command

@@ -18,10 +18,10 @@ from orchestration.analysis.guarantees import majority_quorum
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import ElectingCluster
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST, free_ports

@@ -3,8 +3,8 @@
 from typing import TYPE_CHECKING, Final
 
 from orchestration.analysis.guarantees import majority_of, majority_quorum
-from orchestration.engines.engine import Engine, Manual
-from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec
+from orchestration.engines.interface.engine import Engine, Manual
+from orchestration.engines.interface.spec import DELAY_MODELS, Ack, ClusterSpec
 from orchestration.errors import UsageError
 
 if TYPE_CHECKING:

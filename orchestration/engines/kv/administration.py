@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from orchestration.engines.administration import (
+from orchestration.engines.interface.administration import (
     Administration,
     FailoverPlan,
     FailoverRequest,
@@ -13,15 +13,15 @@ from orchestration.engines.administration import (
     NodeTable,
     StatusReport,
 )
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.engines.kv import failover
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.description import Target, describe_target, recorded_target, target_at
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.inspection import inspect
 from orchestration.engines.kv.state_file import ClusterRecord
-from orchestration.engines.replica_check import Parity
-from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.text import count, exact, series
 

@@ -8,7 +8,12 @@ from functools import partial
 import msgspec
 
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.replica_check import Parity, compare_contents
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import ClusterStatus, Node, Quorum
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import (
     CONTROL_TIMEOUT_S,
@@ -19,11 +24,6 @@ from orchestration.engines.kv.client import (
     newest_leader,
 )
 from orchestration.engines.kv.cluster import KvCluster
-from orchestration.engines.polling import wait_until
-from orchestration.engines.replica_check import Parity, compare_contents
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import ClusterStatus, Node, Quorum
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import network
 from orchestration.text import exact

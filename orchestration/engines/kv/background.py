@@ -12,10 +12,16 @@ from typing import Self
 
 import psutil
 
-from orchestration.engines.administration import Administration
 from orchestration.engines.background.base import Background, already_running, why_not_visible
 from orchestration.engines.base.local import START_TIMEOUT_S
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.base.startup import running_cluster
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.administration import Administration
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.interface.status import Node
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.administration import KvAdministration
 from orchestration.engines.kv.attached import AttachedKvCluster
@@ -23,12 +29,6 @@ from orchestration.engines.kv.client import Health, NodeClient, newest_leader
 from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.local import HEALTH_TIMEOUT_S, LocalKvCluster, spawn_node
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
-from orchestration.engines.polling import holds_within
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.spec import Attached, ClusterSpec, Compose
-from orchestration.engines.startup import running_cluster
-from orchestration.engines.state import StateFile
-from orchestration.engines.status import Node
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark

@@ -9,17 +9,11 @@ from typing import TYPE_CHECKING
 from orchestration.analysis.links import Link, range_of
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.local import check_rule
-from orchestration.engines.capabilities import ForceRequiredError
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.kv import FORCED, KV
-from orchestration.engines.kv.client import LOOK_TIMEOUT_S, Delays, NodeClient, newest_leader
-from orchestration.engines.kv.digests import check_parity
-from orchestration.engines.kv.links import LinkSettings
-from orchestration.engines.kv.monitor import Monitor
-from orchestration.engines.kv.refusals import Risk, UnsafePromotionError
-from orchestration.engines.replica_check import Parity
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import (
+from orchestration.engines.interface.capabilities import ForceRequiredError
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import (
     Acknowledgments,
     ClusterInfo,
     ClusterStatus,
@@ -30,6 +24,12 @@ from orchestration.engines.status import (
     Quorum,
     Written,
 )
+from orchestration.engines.kv import FORCED, KV
+from orchestration.engines.kv.client import LOOK_TIMEOUT_S, Delays, NodeClient, newest_leader
+from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.kv.links import LinkSettings
+from orchestration.engines.kv.monitor import Monitor
+from orchestration.engines.kv.refusals import Risk, UnsafePromotionError
 from orchestration.errors import ClusterError
 
 # For a node that does not answer: less than any node holds.

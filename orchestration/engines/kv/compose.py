@@ -10,13 +10,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from orchestration import shell
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.interface.status import Node
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.polling import wait_until
-from orchestration.engines.spec import Attached, ClusterSpec, Compose
-from orchestration.engines.status import Node
 from orchestration.errors import ClusterError, PortTakenError
 from orchestration.system.files import replace_file
 

@@ -2,14 +2,14 @@
 
 import weakref
 
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.kv.compose import ComposeCluster
 from orchestration.engines.kv.local import LocalKvCluster
-from orchestration.engines.spec import ClusterSpec
 
 
 def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> KvCluster:

@@ -4,13 +4,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, Health, Link, NodeClient, newest_leader
 from orchestration.engines.kv.inspection import is_on_cluster_network
 from orchestration.engines.kv.state_file import ClusterRecord
-from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 
 

@@ -10,8 +10,7 @@ from functools import cache, partial
 from itertools import zip_longest
 from typing import TypeVar
 
-from orchestration.engines.kv.client import Digest, NodeClient, Positions
-from orchestration.engines.replica_check import (
+from orchestration.engines.interface.replica_check import (
     Parity,
     ReplicaParity,
     compare,
@@ -19,6 +18,7 @@ from orchestration.engines.replica_check import (
     nothing_compared,
     wait_until_settled,
 )
+from orchestration.engines.kv.client import Digest, NodeClient, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
 

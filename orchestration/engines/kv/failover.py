@@ -5,8 +5,8 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any
 
-from orchestration.engines import failover_wording as wording
-from orchestration.engines.administration import (
+from orchestration.engines.base import failover_wording as wording
+from orchestration.engines.interface.administration import (
     FailoverPlan,
     FailoverRequest,
     FailoverResult,

@@ -11,15 +11,15 @@ from pathlib import Path
 from typing import cast
 
 from orchestration.engines.base.local import LocalCluster
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import (
+    Node,
+)
 from orchestration.engines.kv.client import NodeClient, by_url
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.kv.forking import CAN_FORK, fork_server_for
 from orchestration.engines.kv.runbook import quorum_variables
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import (
-    Node,
-)
 from orchestration.errors import PortTakenError
 from orchestration.system import processes
 from orchestration.system.forking import Process

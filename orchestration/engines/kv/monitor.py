@@ -7,10 +7,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.status import ClusterStatus, NodeState, NodeStatus, Quorum
 from orchestration.engines.kv.client import NodeClient, ask_at_once
 from orchestration.engines.kv.links import LinkSettings, link_to
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.status import ClusterStatus, NodeState, NodeStatus, Quorum
 from orchestration.errors import ClusterError
 
 POLL_TIMEOUT_S = 0.7

@@ -16,12 +16,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from orchestration.engines.engine import Engine
-from orchestration.engines.kv import KV
-from orchestration.engines.kv.addresses import endpoint
-from orchestration.engines.kv.client import BATCH_OPERATIONS
-from orchestration.engines.kv.inspection import Member
-from orchestration.engines.probe import (
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
     Probe,
@@ -31,7 +27,11 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
-from orchestration.engines.revealed import Revealed
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.kv import KV
+from orchestration.engines.kv.addresses import endpoint
+from orchestration.engines.kv.client import BATCH_OPERATIONS
+from orchestration.engines.kv.inspection import Member
 from orchestration.errors import UsageError
 from orchestration.system import network
 

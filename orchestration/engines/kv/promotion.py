@@ -7,7 +7,7 @@ from typing import Any
 
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_of
-from orchestration.engines.failover_wording import followers_required, risk_of_loss
+from orchestration.engines.base.failover_wording import followers_required, risk_of_loss
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record
 from orchestration.engines.kv.inspection import (

@@ -1,7 +1,7 @@
 """The built-in store: ``WRITE_QUORUM``."""
 
 from orchestration.analysis.guarantees import majority_of
-from orchestration.engines.runbook import (
+from orchestration.engines.interface.runbook import (
     Policy,
     Runbook,
     Step,

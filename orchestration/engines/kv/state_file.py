@@ -7,9 +7,9 @@ from typing import Annotated, Literal
 import msgspec
 import psutil
 
-from orchestration.engines import spec as cluster_spec
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.state import StateFile
+from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface import spec as cluster_spec
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.system import processes
 from orchestration.system.processes import Place, ProcessMark
 

@@ -2,8 +2,9 @@
 
 from typing import Final
 
-from orchestration.engines.address import check_parameters
-from orchestration.engines.engine import OWN_RULE, Engine, Manual, Program
+from orchestration.engines.interface.address import check_parameters
+from orchestration.engines.interface.engine import OWN_RULE, Engine, Manual, Program
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.mongodb.address import (
     DEFAULT_PORT,
     SRV_SCHEME,
@@ -11,7 +12,6 @@ from orchestration.engines.mongodb.address import (
     check_connection_string,
     w_of,
 )
-from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
 
 MONGODB_OPTIONS: Final = (

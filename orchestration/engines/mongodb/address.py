@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Self
 from urllib.parse import parse_qsl, quote, urlencode
 
-from orchestration.engines.address import split_single_host, with_parameters
+from orchestration.engines.interface.address import split_single_host, with_parameters
 from orchestration.errors import UsageError
 from orchestration.load.contract.mongodb import (
     options_of,

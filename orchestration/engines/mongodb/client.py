@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from orchestration.engines.address import join_host
+from orchestration.engines.interface.address import join_host
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.mongodb import (

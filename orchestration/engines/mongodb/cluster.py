@@ -20,6 +20,9 @@ from orchestration.engines.base.cluster import by_location
 from orchestration.engines.base.connections import ConnectedCluster, close_all
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.base.ownership import write_secret
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.probe import TABLE_PREFIX
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.mongodb import MONGODB, runbook
 from orchestration.engines.mongodb.address import ConnectionString, w_of
 from orchestration.engines.mongodb.client import (
@@ -29,9 +32,6 @@ from orchestration.engines.mongodb.client import (
 )
 from orchestration.engines.mongodb.privileges import grant, missing_roles
 from orchestration.engines.mongodb.revealed import reveal
-from orchestration.engines.polling import wait_until
-from orchestration.engines.probe import TABLE_PREFIX
-from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.mongodb import (
     CLIENT_ADDRESS_TAG,
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     import psutil
     from pymongo import MongoClient
 
-    from orchestration.engines.revealed import Revealed
+    from orchestration.engines.interface.revealed import Revealed
 
 COLLECTION = "kv"
 # Our own writes wait for no secondary. By default, they would wait for a majority.

@@ -12,7 +12,19 @@ from msgspec.structs import replace
 from pymongo import errors
 from pymongo.server_description import ServerDescription
 
-from orchestration.engines.address import join_host
+from orchestration.engines.interface.address import join_host
+from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.probe import (
+    CONNECT_TIMEOUT_S,
+    RESPONSE_TIMEOUT_S,
+    Probe,
+    ProbeError,
+    Replication,
+    ServerInfo,
+    Session,
+    Symptom,
+)
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.mongodb import MONGODB
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.mongodb.client import (
@@ -24,18 +36,6 @@ from orchestration.engines.mongodb.client import (
     state_of,
 )
 from orchestration.engines.mongodb.revealed import W, reveal
-from orchestration.engines.polling import holds_within
-from orchestration.engines.probe import (
-    CONNECT_TIMEOUT_S,
-    RESPONSE_TIMEOUT_S,
-    Probe,
-    ProbeError,
-    Replication,
-    ServerInfo,
-    Session,
-    Symptom,
-)
-from orchestration.engines.revealed import Revealed
 from orchestration.load.contract.mongodb import (
     DATABASE,
     NO_RETRIES,

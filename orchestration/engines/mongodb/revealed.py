@@ -5,8 +5,8 @@ from contextlib import suppress
 from typing import Any, Final
 
 from orchestration.analysis.guarantees import majority_of
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.mongodb.address import ConnectionString
-from orchestration.engines.revealed import Revealed
 from orchestration.errors import ClusterError
 
 RunCommand = Callable[[str], Mapping[str, Any]]

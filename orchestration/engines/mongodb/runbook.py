@@ -6,9 +6,15 @@ from typing import Final
 from urllib.parse import urlencode
 
 from orchestration.analysis.guarantees import majority_of
+from orchestration.engines.interface.runbook import (
+    Policy,
+    Runbook,
+    Step,
+    if_too_few,
+    left_out_clause,
+)
 from orchestration.engines.mongodb.address import ConnectionString, w_of
 from orchestration.engines.mongodb.revealed import DATA_VOTERS, OPTIONS, VOTERS, W
-from orchestration.engines.runbook import Policy, Runbook, Step, if_too_few, left_out_clause
 from orchestration.load.contract.mongodb import WAIT_TIMEOUT_MS, options_of
 from orchestration.text import count
 

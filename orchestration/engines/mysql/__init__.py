@@ -7,8 +7,8 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.engine import Engine, Manual, Program
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.engine import Engine, Manual, Program
+from orchestration.engines.interface.spec import ClusterSpec
 
 LOCAL_DATABASE: Final = "quorumeter"
 # Also matches the modes of JDBC drivers, as in jdbc:mysql:replication://.

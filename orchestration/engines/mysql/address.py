@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
-from orchestration.engines.address import check_named_file, check_parameters, scheme_of
+from orchestration.engines.interface.address import check_named_file, check_parameters, scheme_of
 from orchestration.errors import UsageError
 from orchestration.input_files import CERTIFICATE, CREDENTIALS, read_bytes
 from orchestration.load.contract.mysql.url import (

@@ -9,7 +9,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.journal import recorded_settings
+from orchestration.engines.base.journal import recorded_settings
+from orchestration.engines.base.released_journal import key_in_use
+from orchestration.engines.interface.status import Quorum
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
 from orchestration.engines.mysql.dialect import dialect_seen
@@ -21,16 +23,14 @@ from orchestration.engines.mysql.queries import (
     with_mariadb_names,
 )
 from orchestration.engines.mysql.revealed import CLUSTERS, reveal
-from orchestration.engines.released_journal import key_in_use
-from orchestration.engines.status import Quorum
 from orchestration.errors import ClusterError
 from orchestration.text import series
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.revealed import Revealed
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.revealed import Revealed
 
 
 # What a run does to its table. There is no table of this name, so that these statements only fail,

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from orchestration.engines.engine import Engine
+from orchestration.engines.interface.engine import Engine
 
 _PREFIX: Final = "rpl_semi_sync_"
 

@@ -15,11 +15,11 @@ from orchestration.engines.base.local import LocalCluster, check_rule, choose, p
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
 from orchestration.engines.mysql.address import USER
 from orchestration.engines.mysql.queries import CREATE, SemiSyncQueries
-from orchestration.engines.polling import wait_until
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     import psutil
 
-    from orchestration.engines.status import Promotion
+    from orchestration.engines.interface.status import Promotion
 
 
 ACCOUNTS_FILE = "accounts.sql"

@@ -12,18 +12,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from orchestration.engines.address import join_host
-from orchestration.engines.engine import Engine
-from orchestration.engines.mysql import MARIADB, MYSQL, safety
-from orchestration.engines.mysql.address import resolve
-from orchestration.engines.mysql.dialect import dialect_seen
-from orchestration.engines.mysql.revealed import (
-    FLUSH_SETTINGS,
-    configured_k,
-    other_replication,
-    reveal,
-)
-from orchestration.engines.probe import (
+from orchestration.engines.interface.address import join_host
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
     MissingTableError,
@@ -34,6 +25,15 @@ from orchestration.engines.probe import (
     Session,
     Symptom,
     first_session,
+)
+from orchestration.engines.mysql import MARIADB, MYSQL, safety
+from orchestration.engines.mysql.address import resolve
+from orchestration.engines.mysql.dialect import dialect_seen
+from orchestration.engines.mysql.revealed import (
+    FLUSH_SETTINGS,
+    configured_k,
+    other_replication,
+    reveal,
 )
 from orchestration.errors import UsageError
 from orchestration.load.contract.mysql.connector import (

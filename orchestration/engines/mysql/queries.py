@@ -13,8 +13,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.base.connections import ConnectedCluster
-from orchestration.engines.polling import wait_until
-from orchestration.engines.status import FollowerPosition, Positions, Written
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.mysql.url import server_of
 

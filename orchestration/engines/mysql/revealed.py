@@ -4,8 +4,8 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.mysql.dialect import dialect_seen
-from orchestration.engines.revealed import Revealed
 
 # Each of these variables is set on a server that replicates in another way.
 CLUSTERS: Final = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}

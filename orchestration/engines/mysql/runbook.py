@@ -7,9 +7,7 @@ replication. Once promoted, it stays so until writes pause for a round trip.
 
 from collections.abc import Iterator, Mapping
 
-from orchestration.engines.mysql.dialect import Dialect, dialect_of, dialect_seen
-from orchestration.engines.mysql.revealed import configured_k, other_replication
-from orchestration.engines.runbook import (
+from orchestration.engines.interface.runbook import (
     Policy,
     Runbook,
     Step,
@@ -17,6 +15,8 @@ from orchestration.engines.runbook import (
     if_too_few,
     reach_followers,
 )
+from orchestration.engines.mysql.dialect import Dialect, dialect_of, dialect_seen
+from orchestration.engines.mysql.revealed import configured_k, other_replication
 from orchestration.text import count, exact, series
 
 DEFAULT_TIMEOUT_MS = 10_000

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from orchestration.engines.engine import OWN_RULE, Engine, Manual, Program
+from orchestration.engines.interface.engine import OWN_RULE, Engine, Manual, Program
 
 NATS: Final = Engine(
     name="nats",

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.engines.base.local import ElectingCluster
-from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST, free_ports
 

@@ -3,8 +3,8 @@
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.engine import OWN_RULE, Manual, Program
 from orchestration.engines.etcd import ETCD
+from orchestration.engines.interface.engine import OWN_RULE, Manual, Program
 from orchestration.engines.postgres import POSTGRES
 
 SERVER: Final = replace(

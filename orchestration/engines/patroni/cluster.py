@@ -19,8 +19,8 @@ from orchestration.engines.base.ownership import reachable, reachable_script, wr
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.patroni import SERVER, runbook
-from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres.local import (
     PARAMETERS,
     USER,
@@ -37,7 +37,7 @@ from orchestration.system.network import HOST, free_ports
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from orchestration.engines.status import ClusterInfo
+    from orchestration.engines.interface.status import ClusterInfo
 
 # The shortest times that Patroni allows, in seconds; its defaults are 30, 10, 10 and 300. With
 # primary_start_timeout above 0, it would restart a crashed primary instead of promoting a standby.

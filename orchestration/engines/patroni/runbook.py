@@ -7,11 +7,11 @@ patronictl, and a sentence on a setting that is to be kept covers either mode.
 from collections.abc import Iterator
 from typing import Any
 
+from orchestration.engines.interface.runbook import Policy, Runbook, Step
 from orchestration.engines.postgres import checks
 from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
 from orchestration.engines.postgres.revealed import Reading
 from orchestration.engines.postgres.syntax import SYNCHRONOUS_COMMIT
-from orchestration.engines.runbook import Policy, Runbook, Step
 from orchestration.text import count
 
 # By the value of ``--set synchronous_mode``: Patroni's own value, and whether it is strict. Patroni

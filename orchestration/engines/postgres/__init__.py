@@ -3,9 +3,9 @@
 import re
 from typing import Final
 
-from orchestration.engines.address import without_driver
-from orchestration.engines.engine import Engine, Manual, Program
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.address import without_driver
+from orchestration.engines.interface.engine import Engine, Manual, Program
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 
 # All that libpq takes, except those with a secret, and "replication".

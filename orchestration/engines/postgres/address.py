@@ -8,7 +8,12 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode
 
-from orchestration.engines.address import check_parameters, join_host, scheme_of, without_driver
+from orchestration.engines.interface.address import (
+    check_parameters,
+    join_host,
+    scheme_of,
+    without_driver,
+)
 from orchestration.engines.postgres import POSTGRES
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.passwords import has_password

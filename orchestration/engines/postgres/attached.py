@@ -8,7 +8,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.polling import holds_within, wait_until
+from orchestration.engines.interface.polling import holds_within, wait_until
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum
 from orchestration.engines.postgres import safety
 from orchestration.engines.postgres.address import host_and_port, server_urls
 from orchestration.engines.postgres.managers import MANAGERS
@@ -26,7 +27,6 @@ from orchestration.engines.postgres.syntax import (
     quorum_of,
     standby_names,
 )
-from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.text import exact, series
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from orchestration.analysis.guarantees import QuorumSetting
-    from orchestration.engines.revealed import Revealed
+    from orchestration.engines.interface.revealed import Revealed
 
 
 ROLE = "SELECT pg_is_in_recovery(), extract(epoch FROM pg_postmaster_start_time())"

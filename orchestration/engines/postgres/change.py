@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from orchestration.engines.interface.runbook import Policy, replication_of
 from orchestration.engines.postgres.revealed import Reading
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
@@ -11,7 +12,6 @@ from orchestration.engines.postgres.syntax import (
     literal,
     sufficient_levels,
 )
-from orchestration.engines.runbook import Policy, replication_of
 from orchestration.text import count, series
 
 BLOCKED_POOL = "Blocked commits fill the application's pool, which stops its reads too."

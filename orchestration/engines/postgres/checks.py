@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
+from orchestration.engines.interface.runbook import Policy, Step
 from orchestration.engines.postgres.syntax import SYNCHRONOUS_COMMIT, literal, sufficient_levels
-from orchestration.engines.runbook import Policy, Step
 from orchestration.text import count
 
 _ON_PRIMARY = "Run this on the primary, as a role with `pg_monitor`."

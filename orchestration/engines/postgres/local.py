@@ -14,7 +14,7 @@ from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, 
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.queries import SETTING, PostgresServers
 from orchestration.errors import ClusterError
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     import psutil
 
-    from orchestration.engines.status import Promotion
+    from orchestration.engines.interface.status import Promotion
 
 
 USER = "quorumeter"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from msgspec.structs import replace
 
-from orchestration.engines.observer import Sessions
+from orchestration.engines.interface.observer import Sessions
 from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres
 from orchestration.engines.postgres.queries import error_of
 
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
     from numpy.typing import NDArray
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.observer import Observer
+    from orchestration.engines.interface.context import ClusterContext
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.observer import Observer
+    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.engines.postgres.state import State
-    from orchestration.engines.spec import ClusterSpec
 
 # By what an acknowledgment means: the position that counts, and that of the step before it.
 POSITIONS = {"memory": ("write", "sent"), "fsync": ("flush", "write"), "apply": ("replay", "flush")}

@@ -14,18 +14,9 @@ import psycopg
 from psycopg.conninfo import conninfo_attempts, conninfo_to_dict
 from psycopg.pq import ExecStatus
 
-from orchestration.engines.address import join_host
-from orchestration.engines.engine import Engine
-from orchestration.engines.postgres import POSTGRES, safety
-from orchestration.engines.postgres.address import (
-    effective_parameters,
-    parse,
-    server_urls,
-    with_environment,
-)
-from orchestration.engines.postgres.managers import untested_manager
-from orchestration.engines.postgres.revealed import reveal
-from orchestration.engines.probe import (
+from orchestration.engines.interface.address import join_host
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
     MissingTableError,
@@ -37,6 +28,15 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
+from orchestration.engines.postgres import POSTGRES, safety
+from orchestration.engines.postgres.address import (
+    effective_parameters,
+    parse,
+    server_urls,
+    with_environment,
+)
+from orchestration.engines.postgres.managers import untested_manager
+from orchestration.engines.postgres.revealed import reveal
 from orchestration.load.contract.postgres import APPLICATION, GOING_AWAY, is_canceled_wait
 
 # Behind local poolers all servers have the same address, so the start time tells them apart.

@@ -12,10 +12,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.connections import ConnectedCluster
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.status import FollowerPosition, Positions, Written
 from orchestration.engines.postgres.address import host_and_port
 from orchestration.engines.postgres.syntax import STANDBY_NAMES, listed_names, literal, quorum_of
-from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.postgres import FREE_CONNECTIONS, connection_defaults, refusal
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.postgres.managers import MANAGERS, untested_manager
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
@@ -12,7 +13,6 @@ from orchestration.engines.postgres.syntax import (
     listed_names,
     quorum_of,
 )
-from orchestration.engines.revealed import Revealed
 from orchestration.errors import ClusterError
 
 AUTO_FILE: Final = "postgresql.auto.conf"

@@ -2,6 +2,14 @@
 
 from collections.abc import Iterator, Mapping
 
+from orchestration.engines.interface.runbook import (
+    Policy,
+    Runbook,
+    Step,
+    fence_old_leader,
+    if_too_few,
+    reach_followers,
+)
 from orchestration.engines.postgres import checks
 from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
 from orchestration.engines.postgres.managers import Manager, untested_manager
@@ -11,14 +19,6 @@ from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
     literal,
     standby_names,
-)
-from orchestration.engines.runbook import (
-    Policy,
-    Runbook,
-    Step,
-    fence_old_leader,
-    if_too_few,
-    reach_followers,
 )
 from orchestration.text import count, series
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.guarantees import QuorumSetting
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.managers import untested_manager
 from orchestration.engines.postgres.syntax import (
@@ -17,7 +18,6 @@ from orchestration.engines.postgres.syntax import (
     literal,
     quorum_of,
 )
-from orchestration.engines.revealed import Revealed
 from orchestration.text import count
 
 if TYPE_CHECKING:

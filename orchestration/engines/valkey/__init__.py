@@ -4,9 +4,9 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.address import check_parameters, join_host, scheme_of
-from orchestration.engines.engine import Engine, Manual, Program
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.address import check_parameters, join_host, scheme_of
+from orchestration.engines.interface.engine import Engine, Manual, Program
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.valkey.address import (
     SENTINEL_PASSWORD_VARIABLE,
     SENTINEL_SUFFIX,

@@ -5,7 +5,7 @@ import ssl
 from typing import Final, NamedTuple, Self
 from urllib.parse import unquote, urlencode, urlsplit
 
-from orchestration.engines.address import join_host, scheme_of, split_single_host
+from orchestration.engines.interface.address import join_host, scheme_of, split_single_host
 from orchestration.errors import UsageError
 from orchestration.load.contract.valkey import TLS_SCHEMES, parameters_of, tls_context
 

@@ -10,7 +10,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from orchestration.engines.probe import Symptom
+from orchestration.engines.interface.probe import Symptom
 from orchestration.engines.valkey.address import Address, tls_of
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.passwords import mask

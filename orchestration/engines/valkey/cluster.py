@@ -24,7 +24,7 @@ from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
-from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.valkey import runbook
 from orchestration.engines.valkey.address import (
     DEFAULT_PORT,
@@ -46,11 +46,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
     from pathlib import Path
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.revealed import Revealed
-    from orchestration.engines.spec import ClusterSpec
-    from orchestration.engines.status import Promotion
+    from orchestration.engines.interface.context import ClusterContext
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.revealed import Revealed
+    from orchestration.engines.interface.spec import ClusterSpec
+    from orchestration.engines.interface.status import Promotion
 
 SCAN_KEYS = 1_000
 # The last logical database that servers have by default.

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import redis
 
-from orchestration.engines.address import join_host
-from orchestration.engines.probe import (
+from orchestration.engines.interface.address import join_host
+from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
     Probe,

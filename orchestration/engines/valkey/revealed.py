@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from orchestration.engines.revealed import Revealed
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.valkey.address import Address
 
 # The keys of `Revealed.settings`.

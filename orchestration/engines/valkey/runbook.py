@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from orchestration.engines.address import with_parameters
-from orchestration.engines.runbook import (
+from orchestration.engines.interface.address import with_parameters
+from orchestration.engines.interface.runbook import (
     Policy,
     Runbook,
     Step,

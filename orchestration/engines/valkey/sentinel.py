@@ -8,8 +8,8 @@ from typing import Any
 import redis
 from redis.exceptions import NoPermissionError
 
-from orchestration.engines.address import join_host
-from orchestration.engines.probe import ProbeError, Symptom
+from orchestration.engines.interface.address import join_host
+from orchestration.engines.interface.probe import ProbeError, Symptom
 from orchestration.engines.valkey.address import SENTINEL_PASSWORD_VARIABLE, SentinelAddress
 from orchestration.engines.valkey.client import (
     ask,

@@ -19,15 +19,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import gevent
 import msgspec
 
-from orchestration.load.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.contract.clients import ONCE, ONCE_SHARE, READ_SHARE, ClientsPlan, LossCheck
 from orchestration.load.drivers.base import UNDER_ACKNOWLEDGED, Committed, DriverError, Read, Write
-from orchestration.load.sockets import open_client
+from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
+from orchestration.load.sending.sockets import open_client
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from orchestration.load.client import Client
+    from orchestration.load.sending.client import Client
 
 
 # How long a client waits after an error.

@@ -65,7 +65,7 @@ class OperationResult:
     errors: dict[str, int]  # how many failed, by error code
     # Of the successes, in ns, by `QUANTITIES`: response (end - intended start), service (end -
     # actual start), send_delay (actual - intended start), uncorrected (the service times that
-    # clients would measure if each waited for its answers, see `load/waiting.py`).
+    # clients would measure if each waited for its answers, see `load/measuring/waiting.py`).
     histograms: dict[str, HdrHistogram]
 
     @property

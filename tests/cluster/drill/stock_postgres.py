@@ -4,8 +4,8 @@ import socket
 import threading
 from contextlib import ExitStack, contextmanager, suppress
 
-from orchestration.engines import faults
-from orchestration.engines.registry import find
+from orchestration.engines.base import faults
+from orchestration.engines.interface.registry import find
 from tests.cluster.drill.drills import running_drill, wait_for
 from tests.orchestration.clusters import described
 from tests.orchestration.engines.runbooks.stock import HOST, SECRET, StockPostgres

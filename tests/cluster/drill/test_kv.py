@@ -8,10 +8,10 @@ from contextlib import closing
 
 import pytest
 
+from orchestration.engines.interface.probe import ProbeError, Symptom
 from orchestration.engines.kv import probe as kv_probe
 from orchestration.engines.kv.probe import KvProbe
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.probe import ProbeError, Symptom
 from tests.cluster.drill import advice
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.in_process import latest_summary, quorumeter  # noqa: F401 - a fixture

@@ -17,10 +17,15 @@ import pytest
 
 from orchestration.commands.drill.command import new_table_name
 from orchestration.config.target import parse_probe_address
-from orchestration.engines import faults
-from orchestration.engines.identity import Relation, identify
-from orchestration.engines.probe import CONNECT_TIMEOUT_S, ProbeError, Symptom, probe_class
-from orchestration.engines.registry import find
+from orchestration.engines.base import faults
+from orchestration.engines.interface.identity import Relation, identify
+from orchestration.engines.interface.probe import (
+    CONNECT_TIMEOUT_S,
+    ProbeError,
+    Symptom,
+    probe_class,
+)
+from orchestration.engines.interface.registry import find
 from orchestration.system.network import HOST, free_ports
 from tests.certificates import temporary_certificates
 from tests.cluster.drill import advice

@@ -7,8 +7,8 @@ import psutil
 import pytest
 
 from tests.cluster.drill.drills import wait_for
+from tests.cluster.drill.history import attempts, wait_for_writes_on
 from tests.cluster.drill.stock_postgres import running_chain
-from tests.cluster.drill.test_postgres import attempts, wait_for_writes_on
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="sends signals to servers")
 

@@ -15,6 +15,7 @@ import pytest
 
 from tests.campaigns.drills import Failover, try_failover
 from tests.cluster.drill.drills import wait_for
+from tests.cluster.drill.history import attempts, wait_for_writes_on, writes_on
 from tests.cluster.drill.stock_postgres import failovers, reported_lost, running_chain, unanswered
 from tests.orchestration.engines.runbooks.stock import SECRET
 
@@ -30,22 +31,9 @@ def start_chain(require_server, tmp_path):
         yield lambda standbys=1: stack.enter_context(running_chain(tmp_path, standbys))
 
 
-def attempts(drill, symptom):
-    return [write for write in drill.lines("history.jsonl") if write.get("symptom") == symptom]
-
-
 def seconds_of(drill, symptom):
     starts_ns = [write["start_ns"] for write in attempts(drill, symptom)]
     return (max(starts_ns) - min(starts_ns)) / 1e9 if starts_ns else 0
-
-
-def writes_on(drill, port):
-    return [write for write in drill.acknowledged() if f":{port} " in write["node"]]
-
-
-def wait_for_writes_on(drill, port, more=10):
-    wanted = len(writes_on(drill, port)) + more
-    drill.wait_until(lambda: len(writes_on(drill, port)) >= wanted, f"writes on port {port}")
 
 
 @pytest.mark.alone

@@ -14,11 +14,16 @@ from urllib.parse import urlsplit
 import pytest
 
 from orchestration.config.target import parse_probe_address
+from orchestration.engines.interface.probe import (
+    MissingTableError,
+    ProbeError,
+    Symptom,
+    probe_class,
+)
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.postgres.local import USER
-from orchestration.engines.probe import MissingTableError, ProbeError, Symptom, probe_class
-from orchestration.engines.registry import find
-from orchestration.engines.revealed import Revealed
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill import advice
 from tests.cluster.drill.drills import TIMEOUT_S, running_drill, wait_for

@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from orchestration.engines.probe import ProbeError, Symptom
+from orchestration.engines.interface.probe import ProbeError, Symptom
 from orchestration.engines.valkey import probe as valkey_probe
 from orchestration.engines.valkey.client import ask
 from orchestration.engines.valkey.probe import ValkeyProbe

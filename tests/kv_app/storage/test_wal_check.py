@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from kv_app.storage import wal_check
 from kv_app.storage.wal_check import BLOCK_BYTES, FIRST, FULL, LAST, SECTOR_BYTES
+from tests.kv_app.storage.wal_records import piece
 
 MIDDLE = 3
 HEADER_BYTES = 7
@@ -25,12 +26,6 @@ def crc32c_bit_by_bit(data):
         for _ in range(8):
             checksum = checksum >> 1 ^ (0x82F63B78 if checksum & 1 else 0)
     return checksum ^ 0xFFFFFFFF
-
-
-def piece(kind, payload):
-    """Returns a piece as the engine writes it."""
-    checksum = wal_check.masked(wal_check.crc32c(bytes([kind]) + payload))
-    return struct.pack("<IHB", checksum, len(payload), kind) + payload
 
 
 @pytest.fixture

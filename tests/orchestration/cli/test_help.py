@@ -20,10 +20,10 @@ from orchestration.commands.gallery import STORIES
 from orchestration.config.cluster import FIELDS
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario_file import shipped_scenarios
-from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import FAULTS
-from orchestration.engines.node_actions import ACTIONS
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.base.faults import FAULTS
+from orchestration.engines.base.node_actions import ACTIONS
+from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import MEANINGS, ExitCode
 from tests.orchestration.requests import chaos_request, sweep_request
 

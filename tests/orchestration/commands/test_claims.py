@@ -16,9 +16,9 @@ from orchestration.commands.advise import memo
 from orchestration.commands.sweep.protection import protection
 from orchestration.commands.web.view import Card, View
 from orchestration.commands.web.wording import status_of
-from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import NodeState
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import NodeState
 from orchestration.runs.records import Manifest, Run, TrialRow
 from tests.orchestration.analysis import enumeration
 

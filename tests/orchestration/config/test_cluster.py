@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from orchestration.analysis.links import same_links
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links
-from orchestration.engines import manifests
-from orchestration.engines.registry import ENGINES
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.registry import ENGINES
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 
 URL = "postgresql://app@127.0.0.1/shop"

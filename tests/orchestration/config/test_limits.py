@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from orchestration.config import limits
 from orchestration.config.cluster import ACKS
-from orchestration.engines.node_actions import ACTIONS
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.base.node_actions import ACTIONS
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
 
 

@@ -22,7 +22,7 @@ from orchestration.config.scenario import (
     plan,
     written_bytes,
 )
-from orchestration.engines.spec import Attached, ClusterSpec
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import UsageError
 
 SCENARIO = Scenario(

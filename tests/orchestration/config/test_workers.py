@@ -9,7 +9,7 @@ import pytest
 from orchestration.commands.sweep.command import worker_request
 from orchestration.config.request import to_scenario
 from orchestration.config.workers import Address, WorkerOptions, is_loopback, parse_address
-from orchestration.engines.spec import Attached
+from orchestration.engines.interface.spec import Attached
 from orchestration.errors import UsageError
 from tests.orchestration.requests import sweep_request
 

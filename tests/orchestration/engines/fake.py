@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from orchestration.engines.protocol import Cluster
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import ClusterInfo, Quorum
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import ClusterInfo, Quorum
 from orchestration.errors import ClusterError
 
 DATA: dict[str, str] = {}

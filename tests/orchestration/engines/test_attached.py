@@ -16,17 +16,18 @@ import pytest
 
 from orchestration import shell
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines import faults, registry
+from orchestration.engines.base import faults
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.local import LocalCluster
-from orchestration.engines.context import ClusterContext
 from orchestration.engines.etcd.cluster import OURS, EtcdServers
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.mariadb import number_of
 from orchestration.engines.mysql.mysql import count_of
 from orchestration.engines.postgres.local import PostgresCluster
 from orchestration.engines.postgres.syntax import literal, quorum_of
-from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey.client import ask
 from orchestration.errors import ClusterError, RefusedError, UsageError
@@ -364,7 +365,7 @@ def test_owners_change_after_a_kill_stays(theirs):
 @pytest.mark.engines("postgres")
 def test_replica_that_lags_is_not_a_mismatch(theirs, monkeypatch):
     """It will catch up."""
-    monkeypatch.setattr("orchestration.engines.replica_check.SETTLE_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("orchestration.engines.interface.replica_check.SETTLE_TIMEOUT_S", 0.1)
     cluster = attached(theirs)
     cluster.start()
     late = next(iter(cluster.follower_urls))

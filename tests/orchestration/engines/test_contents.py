@@ -9,12 +9,12 @@ from typing import Any
 import msgspec
 import pytest
 
+from orchestration.engines.interface.polling import POLL_S
+from orchestration.engines.interface.replica_check import SETTLE_TIMEOUT_S, Parity, compare_contents
+from orchestration.engines.interface.status import FollowerPosition, Positions
 from orchestration.engines.nats import NATS
 from orchestration.engines.nats import cluster as nats
 from orchestration.engines.nats.cluster import NatsCluster
-from orchestration.engines.polling import POLL_S
-from orchestration.engines.replica_check import SETTLE_TIMEOUT_S, Parity, compare_contents
-from orchestration.engines.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.drivers.nats import subject_of
 from tests.orchestration.clusters import described

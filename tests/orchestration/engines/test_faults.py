@@ -11,21 +11,21 @@ from pathlib import Path
 import psutil
 import pytest
 
-from orchestration.engines import faults, node_actions
+from orchestration.engines.base import faults, node_actions
 from orchestration.engines.base.local import NOWHERE
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import ENGINES
+from orchestration.engines.interface.status import Node
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql import MARIADB
-from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.registry import ENGINES
-from orchestration.engines.status import Node
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey.cluster import ValkeyCluster
 from orchestration.errors import ClusterError, UsageError
 from tests.orchestration.clusters import cluster_of, described
-from tests.orchestration.engines.test_servers import SECRET, client_of
+from tests.orchestration.engines.server_clients import SECRET, client_of
 
 LIMIT_S = 60.0
 # Where an election or a new copy takes seconds, only faults with engine-specific behavior.

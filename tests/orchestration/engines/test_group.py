@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from orchestration.engines import lifecycle
-from orchestration.engines.context import ClusterContext
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ClusterError
 from tests.orchestration.stand_ins import group_of
 

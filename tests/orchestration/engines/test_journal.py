@@ -9,12 +9,12 @@ import sys
 import psutil
 import pytest
 
-from orchestration.engines import journal
-from orchestration.engines.journal import forget_settings, record_settings, recorded_settings
-from orchestration.engines.status import Node
+from orchestration.engines.base import journal
+from orchestration.engines.base.journal import forget_settings, record_settings, recorded_settings
+from orchestration.engines.interface.status import Node
 from orchestration.errors import ClusterError
 from orchestration.system import processes
-from tests.orchestration.engines.kv.test_attached import LEADER, FakeNodes, attached
+from tests.orchestration.engines.kv.fake_nodes import LEADER, FakeNodes, attached
 
 SETTINGS = {"write_quorum": "2"}
 

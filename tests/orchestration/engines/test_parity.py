@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from orchestration.engines.interface.polling import POLL_S
+from orchestration.engines.interface.replica_check import MAX_NAMED_KEYS, SETTLE_TIMEOUT_S, compare
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.digests import check_parity
-from orchestration.engines.polling import POLL_S
-from orchestration.engines.replica_check import MAX_NAMED_KEYS, SETTLE_TIMEOUT_S, compare
 
 CONTENTS = st.dictionaries(st.text(max_size=3), st.text(max_size=2), max_size=8)
 LEADER, KNOWN, REACHED = "http://leader", "http://inside", "http://outside"

@@ -10,7 +10,7 @@ import pytest
 LOGINS = """
 import resource, sys
 from orchestration.config.target import engine_at, parse_probe_address
-from orchestration.engines.probe import ProbeError, probe_class
+from orchestration.engines.interface.probe import ProbeError, probe_class
 
 url = parse_probe_address(sys.argv[1], "URL")
 probe = probe_class(engine_at(url))(url, "", "numbers")

@@ -2,11 +2,11 @@
 
 import pytest
 
-from orchestration.engines import faults
-from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import ENGINES
+from orchestration.engines.base import faults
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import ENGINES
 from tests.orchestration.clusters import cluster_of
-from tests.orchestration.engines.test_servers import SECRET, client_of, unconfirmed_writes
+from tests.orchestration.engines.server_clients import SECRET, client_of, unconfirmed_writes
 
 
 @pytest.fixture(params=["postgres", "patroni", "mariadb", "mysql", "mongodb", "valkey"])

@@ -4,9 +4,9 @@ from importlib import import_module
 
 import pytest
 
-from orchestration.engines import registry
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.kv import KV
-from orchestration.engines.registry import ENGINES
 from orchestration.load.contract.plan import DEFAULT_ENGINE
 
 

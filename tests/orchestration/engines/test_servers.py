@@ -4,43 +4,39 @@
 from __future__ import annotations
 
 import json
-import os
-import select
 import socket
-import subprocess
-import sys
 import threading
 import time
 from base64 import b64encode
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 import httpx
 import pytest
 
-from orchestration.engines import faults
-from orchestration.engines.capabilities import CountsUnconfirmed
+from orchestration.engines.base import faults
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import ENGINES
+from orchestration.engines.interface.status import NodeState
 from orchestration.engines.kv import KV
 from orchestration.engines.mongodb import runbook
-from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import ENGINES
-from orchestration.engines.status import NodeState
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
 from tests.orchestration.clusters import cluster_of
+from tests.orchestration.engines.server_clients import (
+    ANSWER_TIMEOUT_S,
+    SECRET,
+    client_of,
+    unconfirmed_writes,
+)
 
 if TYPE_CHECKING:
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
+    from orchestration.engines.interface.engine import Engine
+    from orchestration.engines.interface.protocol import Cluster
 
-SECRET = "not-to-be-seen"
-PROGRAM = Path(__file__).parents[1] / "load" / "programs" / "asking_program.py"
-WAIT_MS = 700
-ANSWER_TIMEOUT_S = 30.0
 FOLLOWERS = 2
 SERVERS = [name for name in ENGINES if name != KV.name]
 
@@ -95,34 +91,6 @@ def cluster(running):
     return running.cluster
 
 
-class Client:
-    """The load generator's own client of a cluster, in a process with gevent."""
-
-    def __init__(self, engine, url, write_quorum=1):
-        name = engine.client or engine.name
-        secret = {"CLUSTER_TOKEN": SECRET} if engine.has_password else {}
-        self._process = subprocess.Popen(
-            [sys.executable, str(PROGRAM), name, url, str(write_quorum), str(WAIT_MS)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            env=os.environ | secret,
-        )
-
-    def ask(self, *words):
-        """Return the outcome of an operation."""
-        assert self._process.stdin is not None
-        assert self._process.stdout is not None
-        self._process.stdin.write(json.dumps(words) + "\n")
-        self._process.stdin.flush()
-        assert select.select([self._process.stdout], [], [], ANSWER_TIMEOUT_S)[0], words
-        return dict(json.loads(self._process.stdout.readline()))
-
-    def close(self):
-        self._process.kill()
-        self._process.communicate()
-
-
 def written_since(cluster, before, least):
     """Return the leader's write count once it reaches ``least``; some engines count late."""
     deadline_s = time.monotonic() + ANSWER_TIMEOUT_S
@@ -134,16 +102,6 @@ def written_since(cluster, before, least):
         if written is None or written >= least or time.monotonic() > deadline_s:
             return written
         time.sleep(0.02)
-
-
-@contextmanager
-def client_of(engine, url, write_quorum=1):
-    """A client for as long as the block lasts."""
-    client = Client(engine, url, write_quorum)
-    try:
-        yield client
-    finally:
-        client.close()
 
 
 def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
@@ -208,10 +166,6 @@ def frozen(cluster, count):
     finally:
         for node in followers:
             faults.end("pause", cluster, node)
-
-
-def unconfirmed_writes(cluster):
-    return cluster.unconfirmed() if isinstance(cluster, CountsUnconfirmed) else None
 
 
 def test_status_shows_each_node_while_one_is_frozen(engine, cluster):

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from orchestration.engines.base.state import state_folder
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
-from orchestration.engines.state import state_folder
 from orchestration.errors import ClusterError
 from orchestration.system.processes import Place, ProcessMark
 

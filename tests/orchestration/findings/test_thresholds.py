@@ -13,43 +13,16 @@ from orchestration.errors import UsageError
 from orchestration.findings import threshold_results
 from orchestration.runs.records import (
     Manifest,
-    OperationRow,
-    Parity,
     Run,
     TrialLatency,
-    TrialRow,
 )
-from tests.orchestration.report import simulated
+from tests.orchestration.findings.trial_rows import operation, row
 
 NAME = "--threshold"
 
 
-def row(k, block=0, **changes):
-    """A trial of 1,000 writes whose p99 is 40 ms plus a millisecond a block."""
-    values = {
-        "scenario": "writes",
-        "k": k,
-        "block": block,
-        "followers": 5,
-        "rate": 100.0,
-        "samples": 1_000,
-        "achieved_rate": 99.0,
-        "response_ms": TrialLatency(10, 11, 30, 40 + block, 80),
-        "parity": Parity("match"),
-    }
-    return TrialRow(**values | changes)
-
-
 def cells(*rows):
     return summarise(Run(Manifest(run="writes/now", followers=5), list(rows))).configurations
-
-
-def operation(*values_ms):
-    """One operation's share of a trial: requests of these response times."""
-    return OperationRow(
-        ok=len(values_ms),
-        histograms={"response": simulated.histogram_of(values_ms).encode().decode()},
-    )
 
 
 def outcome(text, *rows):

@@ -12,7 +12,7 @@ from orchestration.findings.validity import (
 )
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import TrialLatency
-from tests.orchestration.findings.test_thresholds import operation, row
+from tests.orchestration.findings.trial_rows import operation, row
 
 SLO = parse_threshold("p99 < 50ms", "--slo")
 

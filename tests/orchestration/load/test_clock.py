@@ -9,7 +9,7 @@ import pytest
 PROGRAM = """
 import os
 from pathlib import Path
-from orchestration.load.client import SLICE_NS, reduce_wakeup_latency
+from orchestration.load.sending.client import SLICE_NS, reduce_wakeup_latency
 niceness = os.nice(3)
 reduce_wakeup_latency()
 reduce_wakeup_latency()

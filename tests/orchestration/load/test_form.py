@@ -2,7 +2,12 @@
 
 import pytest
 
-from orchestration.load.web_guard import hidden_fields, origin_of, own_names, why_foreign
+from orchestration.load.integration.web_guard import (
+    hidden_fields,
+    origin_of,
+    own_names,
+    why_foreign,
+)
 
 NAMES = {"localhost", "lab-7"}
 LOCAL = "127.0.0.1:8089"

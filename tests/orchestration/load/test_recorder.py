@@ -11,7 +11,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestration.analysis.stats import describe_ms, percentiles_ns
-from orchestration.load.client import NS_PER_MS, Exchange, Request
 from orchestration.load.contract.plan import NS_PER_S, LoadPlan
 from orchestration.load.contract.results import (
     LatencyCounts,
@@ -19,8 +18,9 @@ from orchestration.load.contract.results import (
     read_trial,
     write_process,
 )
-from orchestration.load.recorder import Recorder
-from orchestration.load.waiting import LEARNED_FROM, WaitingClients
+from orchestration.load.measuring.recorder import Recorder
+from orchestration.load.measuring.waiting import LEARNED_FROM, WaitingClients
+from orchestration.load.sending.client import NS_PER_MS, Exchange, Request
 
 PERCENTS = (1, 25, 50, 90, 95, 99, 99.9, 100)
 START_NS = 5_000 * NS_PER_S

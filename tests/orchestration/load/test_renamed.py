@@ -7,8 +7,8 @@ import argparse
 import pytest
 
 from orchestration.compat import renamed
-from orchestration.load import options
 from orchestration.load.contract.plan import LoadPlan
+from orchestration.load.integration import options
 
 
 class Parser(argparse.ArgumentParser):

@@ -14,7 +14,7 @@ import pytest
 
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import Scenario
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import UsageError
 from orchestration.load.contract.mysql.url import database_of, with_database
 from orchestration.load.contract.results import read_trial
@@ -192,7 +192,7 @@ def test_a_stopped_run_leaves_no_locks(database):
 @POSTGRES
 def test_a_commit_that_no_standby_acknowledges_is_not_a_success(database):
     path = database.locustfile("""
-        from orchestration.load import sql_client
+        from orchestration.load.sending import sql_client
 
         class Shop(SqlUser):
             @task
@@ -214,7 +214,7 @@ def test_a_commit_that_no_standby_acknowledges_is_not_a_success(database):
 @POSTGRES
 def test_tasks_share_the_connections_and_only_their_first_transaction_has_a_schedule(database):
     path = database.locustfile("""
-        from orchestration.load import sql_client
+        from orchestration.load.sending import sql_client
         sql_client.MAX_CONNECTIONS = 1
         SESSIONS = set()
 

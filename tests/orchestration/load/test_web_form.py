@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import html
 import json
-import os
-import socket
 import subprocess
-import sys
 import threading
-import time
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -18,12 +14,10 @@ import httpx
 import pytest
 
 from orchestration.trials.locust import locustfile_path
+from tests.orchestration.load.web_form import FORM, TOKEN, wait_for, web_ui
 
 pytestmark = pytest.mark.extended  # each test starts Locust
 
-TOKEN = "the-clusters-token"
-LIMIT_S = 60.0
-FORM = {"user_count": "1", "spawn_rate": "1", "rate": "20", "warmup": "0", "duration": "1"}
 WITH_LOGIN = Path(__file__).parent / "programs" / "with_login.py"
 MEASURED = f"{locustfile_path('writes')},{WITH_LOGIN.with_name('measured_form.py')}"
 
@@ -92,53 +86,11 @@ def serving():
         server.shutdown()
 
 
-@contextmanager
-def web_ui(folder, store, *options, locustfile=None):
-    """Locust's web UI with the token in its environment; gives its address."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    url = f"http://127.0.0.1:{port}"
-    command = [sys.executable, "-m", "locust", "-f", str(locustfile or locustfile_path("writes"))]
-    command += ["--host", store.url, "--web-host", "127.0.0.1", "--web-port", str(port), *options]
-    log_path = folder / "locust.log"
-    with log_path.open("wb") as log:
-        process = subprocess.Popen(
-            command,
-            env={**os.environ, "CLUSTER_TOKEN": TOKEN},
-            cwd=folder,
-            stdout=log,
-            stderr=log,
-            stdin=subprocess.DEVNULL,
-        )
-    try:
-        wait_for(lambda: answers(url), log_path.read_text)
-        yield url
-    finally:
-        process.terminate()
-        process.wait(timeout=10)
-
-
 @pytest.fixture(scope="module")
 def untouched(tmp_path_factory):
     """A web UI whose store must not hear anything, and that store."""
     with serving() as store, web_ui(tmp_path_factory.mktemp("web"), store) as url:
         yield url, store
-
-
-def answers(url):
-    """Whether anything does, whatever it says."""
-    try:
-        httpx.get(url, timeout=2)
-    except httpx.TransportError:
-        return False
-    return True
-
-
-def wait_for(condition, complaint=str):
-    deadline_s = time.monotonic() + LIMIT_S
-    while not condition():
-        assert time.monotonic() < deadline_s, complaint()
-        time.sleep(0.05)
 
 
 def start(url, headers=None, **fields):

@@ -13,9 +13,9 @@ from orchestration.commands.chaos.results import summarise as summarise_chaos
 from orchestration.commands.engines import compare_engines
 from orchestration.commands.engines import document as engines_page
 from orchestration.report.charts import to_svg
-from tests.orchestration.commands.advise.test_advise import advice, measured, run_with_losses
-from tests.orchestration.commands.chaos.test_chaos import MS, cluster, lost_leader
-from tests.orchestration.commands.chaos.test_contradictions import contradiction
+from tests.orchestration.commands.advise.local_runs import advice, measured, run_with_losses
+from tests.orchestration.commands.chaos.contradicting import contradiction
+from tests.orchestration.commands.chaos.simulated import MS, cluster, lost_leader
 from tests.orchestration.report.approval import FOLDER
 
 # WCAG 2.2, for text of usual size.

@@ -4,21 +4,8 @@ import pytest
 
 from orchestration.report.sections import MOST_POINTS, over_time
 from orchestration.runs.records import read_run
-from orchestration.runs.timeline import gather_timelines
 from tests.orchestration.report import simulated
-
-
-def write_timeline(folder, seconds=3, *, has_p95=True):
-    """Two trials of k=0 and 3. A p50 is 10 k and the second; the second second has no answer."""
-    for name, k in ((f"block{block}-k{k}", k) for block in (0, 1) for k in (0, 3)):
-        lines = ["t_s,and,so,on"]
-        for at in (*range(1, seconds + 1), seconds + 0.1):
-            ms = 10 * k + at
-            line = f"{at},9,9,{9 * (at != 2)},0,0,0,{ms},{3 * ms},{4 * ms}"
-            lines.append(f"{line},,{2 * ms}" if has_p95 else line)
-        (trial := folder / "trials" / name).mkdir(parents=True)
-        (trial / "timeline-0.csv").write_text("\n".join([*lines, ""]))
-    gather_timelines(folder)
+from tests.orchestration.report.timelines import write_timeline
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from orchestration.report.document import Chart, Document
 from orchestration.runner.index import write_index
 from orchestration.runs.records import read_run
 from tests.orchestration.report import simulated
-from tests.orchestration.report.test_over_time import write_timeline
+from tests.orchestration.report.timelines import write_timeline
 
 
 def chart_with(title, subtitle="Dots are trials.", footnote="Measured on two cores."):

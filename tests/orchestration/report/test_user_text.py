@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from html.parser import HTMLParser
 from xml.etree import ElementTree as ET
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from markdown_it import MarkdownIt
 
 from orchestration.report import charts, junit, media
 from orchestration.report.document import (
@@ -29,62 +27,15 @@ from orchestration.report.document import (
 )
 from orchestration.report.markup import code, literal
 from tests.orchestration.report.media import page, printed
+from tests.orchestration.report.user_text import (
+    SHOWN,
+    SPELLED_OUT,
+    UNCHANGED,
+    Parsed,
+    markdown,
+)
 
-MARKDOWN = MarkdownIt("commonmark").enable(["table", "strikethrough"])
-UNCHANGED = [
-    "eu-central-1a",
-    "*rack*",
-    "__init__",
-    "`rack`",
-    "one ` tick",
-    "``` sh",
-    "use `<u>nvme</u>`",
-    "</script><img src=x>",
-    "a|b",
-    "`a\\|b`",
-    "C:\\runs\\*\\",
-    "[text](page.html)",
-    "![text](picture.png)",
-    "&amp; &#42; &lt;",
-    "~~old~~",
-    "# 1 #",
-    "1. first",
-    "- item",
-    "> quoted",
-    "---",
-    "[bold]x[/bold]",
-    'url(#a) id="b"',
-    "]]> {{ 1 }} $x$",
-    "東京",
-]
-SPELLED_OUT = {
-    "two\n# lines": r"two\n# lines",
-    "back\rover": r"back\rover",
-    "\x1b[2Jclear": r"\x1b[2Jclear",
-    "nul\x00": r"nul\x00",
-    "turn\u202eed": r"turn\u202eed",
-    "latin\udce9": r"latin\udce9",
-    "no\uffff": r"no\uffff",
-}
-SHOWN = {name: name for name in UNCHANGED} | SPELLED_OUT
 each_name = pytest.mark.parametrize("name", SHOWN, ids=ascii)
-
-
-class Parsed(HTMLParser):
-    """The elements of an HTML text other than code, and its visible text."""
-
-    def __init__(self, html: str) -> None:
-        super().__init__()
-        self.tags: list[str] = []
-        self.text = ""
-        self.feed(html)
-        self.close()
-
-    def handle_starttag(self, tag, attrs):  # noqa: ARG002 - as in the base class
-        self.tags += [tag] * (tag != "code")
-
-    def handle_data(self, data):
-        self.text += "" if self.cdata_elem else data
 
 
 def document_with(name: str) -> Document:
@@ -127,10 +78,6 @@ def drawing_with(name: str):
         figure = charts.new_figure(f"Title {name}", f"Subtitle {name}", f"Footnote {name}")
         figure.add_subplot().set_xlabel(f"Axis {name}")
     return figure
-
-
-def markdown(document: Document) -> str:
-    return MARKDOWN.render(media.render_markdown(document, has_charts=True))
 
 
 @each_name

@@ -12,7 +12,7 @@ import pytest
 
 from orchestration.config.application import listening_address
 from orchestration.config.target import refuse_passwords
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import UsageError
 from orchestration.runner.application import ApplicationError, running_application
 from orchestration.system.network import HOST, free_ports

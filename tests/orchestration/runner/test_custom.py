@@ -24,8 +24,8 @@ from orchestration.config.request import SweepRequest, to_scenario
 from orchestration.config.scenario import Scenario, burn_ins, plan
 from orchestration.config.scenario_file import read_scenario
 from orchestration.config.target import refuse_passwords
-from orchestration.engines.replica_check import compare_positions
-from orchestration.engines.status import FollowerPosition, Positions, Written
+from orchestration.engines.interface.replica_check import compare_positions
+from orchestration.engines.interface.status import FollowerPosition, Positions, Written
 from orchestration.errors import UsageError
 from orchestration.load.contract.locustfile import Locustfile, UserClass
 from orchestration.load.contract.results import OperationResult
@@ -34,7 +34,7 @@ from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
 from orchestration.runs.reasons import Reason
 from orchestration.trials.locust import LoadgenError, load_plan, secret_variables
-from tests.orchestration.commands.sweep.test_sweep import (
+from tests.orchestration.commands.sweep.faked import (
     SCENARIO,
     FakeCluster,
     good_result,

@@ -27,7 +27,7 @@ from orchestration.runs.pilot import Pilot
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, read_run
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.trials.locust import load_plan
-from tests.orchestration.commands.sweep.test_sweep import FakeCluster, good_result
+from tests.orchestration.commands.sweep.faked import FakeCluster, good_result
 from tests.orchestration.requests import sweep_request
 from tests.orchestration.stand_ins import group_of
 

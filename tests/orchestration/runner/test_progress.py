@@ -7,7 +7,7 @@ import pytest
 from rich.console import Console
 
 from orchestration.config.scenario import BURN_IN, PlannedTrial
-from orchestration.engines.status import FollowerPosition, Positions
+from orchestration.engines.interface.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runner.progress import LiveProgress, Progress, announcement, make_progress

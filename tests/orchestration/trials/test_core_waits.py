@@ -10,8 +10,8 @@ from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
 from orchestration.runs.records import MachineUse
 from orchestration.trials.audit import FOREIGN_SHARE, audit, core_wait_share
+from tests.orchestration.trials.audited import GOOD
 from tests.orchestration.trials.crowded_cores import Load, simulate
-from tests.orchestration.trials.test_audit import GOOD
 
 
 def evidence(load, truth):

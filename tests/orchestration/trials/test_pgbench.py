@@ -11,8 +11,8 @@ import pytest
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario import PlannedTrial
-from orchestration.engines.registry import find
-from orchestration.engines.spec import Attached
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import Attached
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.results import TimelineTail, timeline_path
 from orchestration.system.cores import Cores

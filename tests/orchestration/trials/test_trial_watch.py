@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from orchestration.engines.status import Quorum, Written
+from orchestration.engines.interface.status import Quorum, Written
 from orchestration.trials.row import empty_result
 from orchestration.trials.watch import TrialWatch
-from tests.orchestration.commands.sweep.test_sweep import FakeCluster
+from tests.orchestration.commands.sweep.faked import FakeCluster
 
 
 class CountingCluster(FakeCluster):

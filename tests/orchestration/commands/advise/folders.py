@@ -6,8 +6,8 @@ import msgspec
 import numpy as np
 
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs
-from orchestration.engines.spec import Attached, ClusterSpec, Local
-from tests.orchestration.commands.advise.test_advise import write_losses
+from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
+from tests.orchestration.commands.advise.local_runs import write_losses
 from tests.orchestration.commands.drill.scripted import Incident, Simulation
 from tests.orchestration.report import simulated, simulated_custom
 

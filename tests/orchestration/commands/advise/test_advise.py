@@ -30,61 +30,32 @@ from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.advise.tables import loss_events, tables
 from orchestration.commands.chaos import report as chaos_report
-from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
+from orchestration.commands.chaos.results import summarise
 from orchestration.commands.saturate.report import read as read_search
 from orchestration.config.links import parse_links, with_leader_zone
-from orchestration.engines.engine import Manual
-from orchestration.engines.registry import find
-from orchestration.engines.runbook import Policy, runbook_of
-from orchestration.engines.spec import Attached
+from orchestration.engines.interface.engine import Manual
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.runbook import Policy, runbook_of
+from orchestration.engines.interface.spec import Attached
 from orchestration.errors import UsageError
 from orchestration.findings.configurations import configurations_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
 from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
+from tests.orchestration.commands.advise.local_runs import (
+    KNOWN,
+    advice,
+    losses,
+    measured,
+    run_with_losses,
+    write_losses,
+)
+from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.report.simulated import sweep, write_run
 from tests.orchestration.report.simulated_search import goal, limited, queue, rows
 from tests.orchestration.report.simulated_search import write_run as write_search
-
-
-@cache
-def measured(followers=5):
-    """A sweep of k = 0 to 3 as its folder has it."""
-    with tempfile.TemporaryDirectory() as folder:
-        rows = sweep(range(4), n=followers)
-        return read_run(write_run(Path(folder), rows, followers=followers))
-
-
-def losses(faults, *, losing_at_0=True, **plan):
-    return summarise(run_with_losses(faults, losing_at_0=losing_at_0, **plan))
-
-
-def run_with_losses(faults, *, losing_at_0=True, **plan):
-    """A chaos run at k = 0 to 3, in which only k = 0 loses writes."""
-    rounds, parts = [], []
-    for k in range(4):
-        lost = ["once-a-1"] * 5 if losing_at_0 and k == 0 else []
-        rounds += [lost_leader(number, k=k, part=k, lost=lost) for number in range(faults)]
-        parts.append(cluster(k=k, part=k))
-    run = run_of(rounds, *parts)
-    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(0, 1, 2, 3), **plan)
-    return run
-
-
-KNOWN: dict[str, Any] = {"failures_per_year": 2.0, "writes_per_s": None, "requirements": ()}
-
-
-def advice(require="", faults=60, **known):
-    """Return the advice for a sweep and such a chaos run."""
-    conditions = Conditions(
-        failures_per_year=known.get("failures_per_year", 2.0),
-        writes_per_s=known.get("writes_per_s"),
-        requirements=parse(require, "--require") if require else (),
-    )
-    return advise([measured()], [losses(faults)], conditions)
 
 
 def columns(advised):
@@ -398,19 +369,6 @@ def test_second_search_of_an_engine_is_refused(tmp_path):
     ):
         with pytest.raises(UsageError, match=problem):
             run(folders, tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
-
-
-def write_losses(folder, count=1, **plan):
-    """A run at k=1 that lost nothing, as its folder has it."""
-    folder.mkdir(parents=True)
-    faults = run_of([lost_leader(number) for number in range(count)])
-    faults.manifest.run = folder.name
-    faults.manifest.plan = changed_plan(faults.manifest.plan, **plan)
-    manifest = faults.manifest.as_dict()
-    (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest))
-    for round_ in faults.rounds:
-        append(folder / ROUNDS_FILE, round_)
-    append(folder / PARTS_FILE, faults.parts[0])
 
 
 def test_k_with_unknown_latency_is_an_incomplete_answer(tmp_path, capsys):

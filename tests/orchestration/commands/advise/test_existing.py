@@ -18,13 +18,13 @@ from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill import records
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.config.links import parse_links
-from orchestration.engines.identity import Relation
-from orchestration.engines.revealed import Revealed
+from orchestration.engines.interface.identity import Relation
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import URL, Reports
 from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.advise.test_advise import KNOWN, run_with_losses, write_losses
-from tests.orchestration.commands.chaos.test_chaos import changed_plan
+from tests.orchestration.commands.advise.local_runs import KNOWN, run_with_losses, write_losses
+from tests.orchestration.commands.chaos.simulated import changed_plan
 from tests.orchestration.commands.drill.scripted import add_application
 from tests.orchestration.engines.runbooks.memos import Memo, memo_of
 from tests.orchestration.report import simulated, simulated_custom

@@ -24,7 +24,7 @@ from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.drill.verdict import judge
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
-from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
+from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 
 
 class Outage(NamedTuple):

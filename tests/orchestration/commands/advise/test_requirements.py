@@ -3,8 +3,8 @@
 import pytest
 
 from orchestration.commands.advise.policy import leaving_zone
-from orchestration.engines.registry import find
-from tests.orchestration.commands.advise.test_advise import advice
+from orchestration.engines.interface.registry import find
+from tests.orchestration.commands.advise.local_runs import advice
 from tests.orchestration.engines.runbooks.memos import advice_for
 
 

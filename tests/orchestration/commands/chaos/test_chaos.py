@@ -8,7 +8,6 @@ import re
 import threading
 from dataclasses import replace
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -30,83 +29,25 @@ from orchestration.commands.chaos.plan import (
     notes_on_defaults,
 )
 from orchestration.commands.chaos.report import conclude, document, files
-from orchestration.commands.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
+from orchestration.commands.chaos.results import summarise
 from orchestration.config.links import parse_links
+from orchestration.engines.base.faults import FAULTS, MEANINGS
 from orchestration.engines.etcd import ETCD
-from orchestration.engines.faults import FAULTS, MEANINGS
-from orchestration.engines.registry import ENGINES, find
-from orchestration.engines.spec import ClusterSpec
-from orchestration.engines.status import ClusterInfo, Node, Quorum
+from orchestration.engines.interface.registry import ENGINES, find
+from orchestration.engines.interface.status import ClusterInfo, Node, Quorum
 from orchestration.errors import ExitCode, UsageError
 from orchestration.histories.operation import Kind, Operation, Outcome
 from orchestration.load.contract.clients import ClientsPlan
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
+from tests.orchestration.commands.chaos.simulated import (
+    MS,
+    cluster,
+    lost_leader,
+    run_of,
+    table_of,
+)
 from tests.orchestration.requests import chaos_request
-
-MS = 1_000_000
-
-
-def lost_leader(number=0, **changes):
-    """A fault that hit writes under way, and cost none."""
-    defaults: dict[str, Any] = {
-        "k": 1,
-        "part": 0,
-        "fault": "crash",
-        "node": "leader",
-        "began_ns": 1_000 * MS * number,
-        "led_ns": 1_000 * MS * number + 50 * MS,
-        "whole_ns": 1_000 * MS * number + 900 * MS,
-        "checked": 100,
-        "lost": [],
-        "survived": 1,
-        "vanished": 2,
-        "in_flight": 3,
-        "recent": 200,
-        "outage_ms": 70.0,
-    }
-    return Round(**defaults | changes)
-
-
-def cluster(**changes):
-    """Return the record of a cluster without violations."""
-    defaults: dict[str, Any] = {
-        "part": 0,
-        "k": 1,
-        "seed": 1,
-        "history": "histories/k1-0.jsonl.gz",
-        "operations": 2_000,
-        "acknowledged": 1_000,
-        "lost_unseen": [],
-        "model": "linearizable",
-        "verdict": "valid",
-        "reason": "",
-        "witness": [],
-        "reads": 900,
-        "stale": None,
-        "replicas": "match",
-        "unknown": 0,
-        "timeline": {"crash": [100.0] * 59},
-    }
-    return Part(**defaults | changes)
-
-
-def run_of(rounds, *parts):
-    """A run at k=1."""
-    plan = make_plan(chaos_request(quorums="1"), fresh_seed=1)
-    manifest = ChaosManifest(run="chaos/20261223T120000Z", plan=plan, status="complete")
-    return ChaosRun(manifest=manifest, rounds=rounds, parts=list(parts or (cluster(),)))
-
-
-def changed_plan(plan, **changes):
-    """Return the plan with other values for its own fields, or for those of its cluster."""
-    of_spec = {name: changes.pop(name) for name in {*changes} & {*ClusterSpec.__slots__}}
-    return replace(plan, cluster=replace(plan.cluster, **of_spec), **changes)
-
-
-def table_of(run, heading):
-    (table,) = (table for table in document(run, summarise(run)).tables if table.heading == heading)
-    return table
 
 
 def test_junit_tells_runs_apart_by_their_settings():

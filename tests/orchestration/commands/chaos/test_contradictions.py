@@ -11,20 +11,14 @@ from orchestration.commands.chaos.campaign import ClusterRun, FinalState
 from orchestration.commands.chaos.checking import judge_part
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.commands.chaos.report import document
-from orchestration.commands.chaos.results import HISTORIES, Contradiction, Part, summarise
+from orchestration.commands.chaos.results import HISTORIES, Part, summarise
 from orchestration.histories.files import write_history
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
-from tests.orchestration.commands.chaos.test_chaos import MS, cluster, lost_leader, run_of, table_of
+from tests.orchestration.commands.chaos.contradicting import contradiction
+from tests.orchestration.commands.chaos.simulated import MS, cluster, lost_leader, run_of, table_of
 from tests.orchestration.histories.small import did
 from tests.orchestration.requests import chaos_request
-
-
-def contradiction(sentence):
-    """A write that was gone after the leader's crash."""
-    write = did("write", 1, 0, 20 * MS, key="x")
-    read = did("read", None, 800 * MS, 810 * MS, key="x")
-    return Contradiction(sentence=sentence, witness=[write, read], operations=[write, read])
 
 
 def test_picture_is_of_the_largest_k_at_which_something_went_wrong():

@@ -17,16 +17,16 @@ from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.report import document
 from orchestration.commands.chaos.results import _completed, summarise
 from orchestration.config.links import parse_links
-from orchestration.engines.faults import FAULTS
-from orchestration.engines.registry import ENGINES, find
+from orchestration.engines.base.faults import FAULTS
+from orchestration.engines.interface.registry import ENGINES, find
 from orchestration.histories.files import write_history
 from orchestration.report.charts import style
 from orchestration.report.document import Curves
 from orchestration.report.media import render_html, render_markdown
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
-from tests.orchestration.commands.chaos.test_chaos import MS, cluster, lost_leader, run_of, table_of
-from tests.orchestration.commands.saturate.test_report import EXAMPLE, assert_short
+from tests.orchestration.commands.chaos.simulated import MS, cluster, lost_leader, run_of, table_of
+from tests.orchestration.commands.saturate.documents import EXAMPLE, assert_short
 from tests.orchestration.histories.small import did
 from tests.orchestration.report import media
 from tests.orchestration.requests import chaos_request

@@ -10,8 +10,8 @@ from orchestration.commands.chaos.results import (
     summarise,
 )
 from orchestration.histories.sessions import behind
-from tests.orchestration.commands.advise.test_advise import losses
-from tests.orchestration.commands.chaos.test_chaos import cluster, lost_leader, run_of
+from tests.orchestration.commands.advise.local_runs import losses
+from tests.orchestration.commands.chaos.simulated import cluster, lost_leader, run_of
 from tests.orchestration.histories.small import did
 
 

@@ -6,9 +6,9 @@ import pytest
 
 from orchestration.cli.main import run
 from orchestration.commands.cluster import up as up_command
-from orchestration.engines import registry
 from orchestration.engines.background import lookup
 from orchestration.engines.base.programs import Availability
+from orchestration.engines.interface import registry
 from orchestration.errors import ClusterError
 
 

@@ -1,7 +1,6 @@
 """What approved outputs of a comparison cannot show: other widths, hostile data, its arrows."""
 
 import re
-from dataclasses import replace
 
 import pytest
 
@@ -11,8 +10,8 @@ from orchestration.commands.compare.report import document
 from orchestration.commands.compare.results import compare
 from orchestration.report import charts as report_charts
 from orchestration.runs.records import read_run
+from tests.orchestration.commands.compare.answers import assert_short
 from tests.orchestration.report import simulated
-from tests.orchestration.report.media import page as page_of
 from tests.orchestration.report.media import printed
 
 
@@ -42,12 +41,6 @@ def mixed():
 
 def shown(comparison, new, width):
     return printed(document(comparison, new, new), width)
-
-
-def assert_short(report):
-    assert len(printed(replace(report, table=None), 80).split()) <= 80
-    hidden = r"(?s)<(head|script|table|details)\b.*?</\1>|<[^>]*>"
-    assert len(re.sub(hidden, " ", page_of(report)).split()) <= 350
 
 
 @pytest.mark.parametrize("delay_ms", [100.0, 150.0])

@@ -17,10 +17,10 @@ from orchestration.commands.engines import (
     is_resolved,
 )
 from orchestration.config.request import SweepRequest
-from orchestration.engines import registry
 from orchestration.engines.etcd import ETCD
+from orchestration.engines.interface import registry
 from orchestration.errors import UsageError
-from tests.orchestration.commands.compare.test_report import assert_short
+from tests.orchestration.commands.compare.answers import assert_short
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from orchestration.commands.drill import cleanup, records
-from orchestration.engines import journal
-from orchestration.engines.probe import Probe, ProbeError, ServerInfo, Symptom
+from orchestration.engines.base import journal
+from orchestration.engines.interface.probe import Probe, ProbeError, ServerInfo, Symptom
 from orchestration.runs.latest import COPY_MARK
 from tests.cluster.drill.in_process import quorumeter  # noqa: F401 - a fixture
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, write_run

@@ -16,7 +16,13 @@ from rich.console import Console
 from orchestration.commands.drill import monitor, pool, reader, table, writers
 from orchestration.commands.drill.outages import OutageTracker
 from orchestration.commands.drill.records import DrillPlan, DrillRun, Reads
-from orchestration.engines.probe import MissingTableError, Probe, ProbeError, ServerInfo, Symptom
+from orchestration.engines.interface.probe import (
+    MissingTableError,
+    Probe,
+    ProbeError,
+    ServerInfo,
+    Symptom,
+)
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
 from tests.cluster.drill.drills import wait_for

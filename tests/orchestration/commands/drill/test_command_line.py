@@ -7,7 +7,7 @@ import pytest
 
 from orchestration.cli.main import run
 from orchestration.commands.advise.requirements import parse as parse_for_advise
-from orchestration.engines import journal
+from orchestration.engines.base import journal
 
 URL = "http://127.0.0.1:1"
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from orchestration.config.target import engine_at, parse_probe_address, parse_target
+from orchestration.engines.interface.probe import ProbeError, probe_class
 from orchestration.engines.mongodb.address import ConnectionString
-from orchestration.engines.probe import ProbeError, probe_class
 from orchestration.errors import UsageError
 
 dns_name = pytest.importorskip("dns.name")

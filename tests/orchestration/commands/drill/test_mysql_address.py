@@ -5,9 +5,9 @@ import time
 
 import pytest
 
+from orchestration.engines.interface.probe import ProbeError
 from orchestration.engines.mysql import MYSQL
 from orchestration.engines.mysql.probe import MysqlProbe
-from orchestration.engines.probe import ProbeError
 
 
 @pytest.mark.parametrize("timeout", ["connect_timeout=1", "connectTimeout=1000"])

@@ -18,8 +18,8 @@ from orchestration.runner.index import find_runs
 from tests.orchestration.commands.drill import scripted
 from tests.orchestration.commands.drill.scripted import Incident, Simulation
 from tests.orchestration.report import media
-from tests.orchestration.report.test_junit import parse
-from tests.orchestration.report.test_user_text import SHOWN, Parsed, markdown
+from tests.orchestration.report.junit_files import parse
+from tests.orchestration.report.user_text import SHOWN, Parsed, markdown
 
 LOSS = Incident(lost_s=0.5)
 READS = {"writes": 100, "stale": 30, "visible_ms": {1: 70, 12: 30}}

@@ -9,7 +9,7 @@ from orchestration.commands.drill.sentences import headline, warnings
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.drill.verdict import conclude, downtime_at_most_s, judge
 from orchestration.config.custom_workload import CustomWorkload
-from orchestration.engines.revealed import Revealed
+from orchestration.engines.interface.revealed import Revealed
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
 
 RECOVERED = ApplicationResult(

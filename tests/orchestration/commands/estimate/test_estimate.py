@@ -22,8 +22,8 @@ from orchestration.cli.main import run
 from orchestration.commands.estimate import command, results
 from orchestration.commands.estimate.report import document
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs, waits
-from orchestration.engines import faults
-from orchestration.engines.polling import wait_until
+from orchestration.engines.base import faults
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres import attached as postgres
 from orchestration.engines.postgres.observer import WatchedPostgres

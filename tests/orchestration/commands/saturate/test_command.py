@@ -21,7 +21,7 @@ from orchestration.runner import benchmark
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
 from orchestration.system.interrupt import Interrupted
-from tests.orchestration.commands.sweep.test_sweep import (
+from tests.orchestration.commands.sweep.faked import (
     SCENARIO,
     FakeCluster,
     good_result,

@@ -3,17 +3,15 @@
 import html
 import json
 import re
-from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from orchestration.commands.saturate import report as saturate_report
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.runs.folder import run_type_name
 from orchestration.runs.records import UnreadableRunError
-from tests.orchestration.commands.sweep.test_report_files import Page
-from tests.orchestration.report import media, simulated
+from tests.orchestration.commands.saturate.documents import EXAMPLE, assert_short, document_of
+from tests.orchestration.commands.sweep.pages import Page
+from tests.orchestration.report import simulated
 from tests.orchestration.report.media import printed
 from tests.orchestration.report.simulated_search import (
     LATE,
@@ -26,25 +24,11 @@ from tests.orchestration.report.simulated_search import (
     write_run,
 )
 
-EXAMPLE = Path(__file__).parents[4] / "reports" / "example"
-
 
 @pytest.fixture
 def folder(tmp_path):
     """The folder of a run, below a root."""
     return tmp_path / "reports" / "saturate" / "now"
-
-
-def assert_short(document):
-    """Check the words outside tables and folds, with the line that names the report."""
-    assert len(printed(replace(document, table=None), 80).split()) + 2 <= 80
-    hidden = r"<(style|script|table|details)\b.*?</\1>|<.*?>"
-    assert len(re.sub(hidden, " ", media.page(document), flags=re.DOTALL).split()) <= 350
-
-
-def document_of(folder):
-    search = saturate_report.read(folder)
-    return saturate_report.document(search, SATURATE.summarise(search))
 
 
 def test_ordinary_answer_is_short():

@@ -9,7 +9,7 @@ import pytest
 from orchestration.analysis.links import Link
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import exit_code, summarise
-from tests.orchestration.commands.sweep.test_headline import stamped
+from tests.orchestration.commands.sweep.statuses import stamped
 from tests.orchestration.report import simulated, simulated_custom
 from tests.orchestration.report.media import page, printed
 

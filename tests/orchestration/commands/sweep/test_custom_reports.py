@@ -27,12 +27,13 @@ from orchestration.commands.sweep.results import exit_code, summarise
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.goal import make_goal
 from orchestration.config.thresholds import parse_threshold, quoted
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ExitCode, UsageError
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
 from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.advise.test_advise import losses
+from tests.orchestration.commands.advise.local_runs import losses
+from tests.orchestration.commands.sweep.custom_reports import reported
 from tests.orchestration.report import media, simulated, simulated_custom, simulated_search
 from tests.orchestration.report.simulated_custom import (
     LOCUSTFILE,
@@ -61,12 +62,6 @@ CUSTOM_SCENARIO = replace(
     workload="custom",
     custom=CustomWorkload(**LOCUSTFILE | {"kind": "key-value"}),
 )
-
-
-def reported(folder, rows, custom=LOCUSTFILE, **settings):
-    run = read_run(write_run(folder, rows, custom, **settings))
-    summary = summarise(run)
-    return run, summary, report.document(run, summary)
 
 
 def piloted(folder, rate, duration_s, **changes):

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from typing import Literal
 
 import pytest
 
 from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
-from orchestration.commands.sweep.command import resume, sweep
-from orchestration.config.request import SweepRequest
-from orchestration.engines import registry
-from orchestration.engines.engine import Engine
+from orchestration.commands.sweep.command import resume
+from orchestration.engines.interface import registry
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.valkey import client as valkey
 from orchestration.errors import ClusterError, UsageError
 from orchestration.runner import benchmark
@@ -21,7 +19,7 @@ from orchestration.runner.output import OutputOptions
 from orchestration.runs.records import read_run
 from orchestration.system import processes
 from tests.orchestration.clusters import cluster_of
-from tests.orchestration.commands.sweep.test_sweep import good_result
+from tests.orchestration.commands.sweep.external_engines import swept, write_by
 from tests.orchestration.engines import fake
 
 pytestmark = pytest.mark.usefixtures("no_charts")
@@ -43,30 +41,6 @@ def axis(request, monkeypatch):
     fake.DATA.clear()
     varied: Literal["k", "size"] = request.param
     return varied
-
-
-def swept(tmp_path, **options):
-    """A short sweep: its exit code, its manifest, and its trials."""
-    short = {"out": tmp_path, "trials": 1, "warmup_s": 0.2, "duration_s": 0.5}
-    request = SweepRequest.from_options(short | options)
-    code = sweep(request, OutputOptions(is_quiet=True, prints_report=False), fresh_seed=1)
-    (folder,) = (tmp_path / "writes").iterdir()
-    lines = (folder / "trials.jsonl").read_text().splitlines()
-    return code, json.loads((folder / "manifest.json").read_text()), [*map(json.loads, lines)]
-
-
-def write_by(write):
-    """In place of `make_runner`: a load generator that writes ten keys, and measured 1,000 writes.
-
-    It says how many it sent: an engine that counts writes is held against that.
-    """
-
-    def run(cell, leader_url, *_):
-        for number in range(10):
-            write(leader_url, cell.k, f"key-{number}", f"{cell.folder}-{number}")
-        return replace(good_result(), recorded=10, written=10)
-
-    return lambda *_, **__: run
 
 
 def test_engine_of_hundred_lines_is_swept(tmp_path, axis, monkeypatch):

@@ -5,19 +5,12 @@ import re
 import pytest
 
 from orchestration.commands.sweep.results import summarise
+from tests.orchestration.commands.sweep.statuses import stamped
 from tests.orchestration.report import simulated
 
 
 def said(make_run, rows, **manifest):
     return summarise(make_run(rows, **manifest)).sentence
-
-
-def stamped(stamp, *ks, reason="x", **options):
-    """Return a sweep in which one trial of each of these ks has a status other than ok."""
-    return [
-        row | ({"stamp": stamp, "reason": reason} if row["k"] in ks and not row["block"] else {})
-        for row in simulated.sweep(**options)
-    ]
 
 
 def shifted(ms, k=3):

@@ -22,8 +22,8 @@ from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.runner.index import find_runs
 from orchestration.runs.records import OperationRow, TrialRow
 from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.advise.test_advise import KNOWN, losses
-from tests.orchestration.commands.sweep.test_custom_reports import reported
+from tests.orchestration.commands.advise.local_runs import KNOWN, losses
+from tests.orchestration.commands.sweep.custom_reports import reported
 from tests.orchestration.report import simulated
 from tests.orchestration.report.simulated_custom import SHOP, Request, sweep, trial
 

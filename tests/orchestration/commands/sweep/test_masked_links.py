@@ -2,38 +2,19 @@
 
 from __future__ import annotations
 
-import json
 import random
-import shlex
-from typing import Any
 
 import pytest
 
-from orchestration.cli.main import run
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
-from tests.orchestration.commands.sweep.test_headline import stamped
+from tests.orchestration.commands.sweep.link_plans import CLOSED, LAB, lab, planned
+from tests.orchestration.commands.sweep.statuses import stamped
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import page, printed, text
 
-LAB: dict[str, Any] = {"delay_ms": (0.1, 1.0), "cost_ms": 5.9}
-CLOSED: dict[str, Any] = {"users": 20, "rate": None, "achieved_rate": 2_900.0}
 # A command that starts sweeps of its own, so that its options cannot simply be repeated.
 OTHER = ["quorumeter", "calibrate"]
-
-
-def lab(**changes):
-    """Return the trials of 20 clients back to back, who wait for the machine and not for links."""
-    return simulated.sweep(range(1, 6), **LAB, **CLOSED, **changes)
-
-
-def planned(command, capsys):
-    """Return the scenario that a command would carry out."""
-    name, *arguments = shlex.split(command)
-    assert name == "quorumeter"
-    assert run([*arguments, "--dry-run", "--json"]) == 0
-    scenario: dict[str, Any] = json.loads(capsys.readouterr().out)["scenario"]
-    return scenario
 
 
 @pytest.mark.parametrize("model", ["independent", "fifo"])

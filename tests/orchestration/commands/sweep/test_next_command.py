@@ -7,9 +7,9 @@ import pytest
 
 from orchestration.analysis.links import Link, same_links
 from orchestration.commands.sweep.results import summarise
-from orchestration.engines.spec import ClusterSpec
-from tests.orchestration.commands.sweep.test_headline import stamped
-from tests.orchestration.commands.sweep.test_masked_links import CLOSED, lab, planned
+from orchestration.engines.interface.spec import ClusterSpec
+from tests.orchestration.commands.sweep.link_plans import CLOSED, lab, planned
+from tests.orchestration.commands.sweep.statuses import stamped
 
 LOAD = {"rate_per_s", "rate", "users", "duration_s", "seed"}
 SCENARIO = """

@@ -6,7 +6,7 @@ import pytest
 from orchestration.commands.sweep.parity import parity_line, parity_table
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
-from orchestration.engines.replica_check import Parity, ReplicaParity, compare
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity, compare
 from tests.orchestration.report import simulated, simulated_custom
 from tests.orchestration.report.media import page, printed
 

@@ -10,10 +10,10 @@ from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import plan
 from orchestration.runs.records import read_run
-from tests.orchestration.commands.sweep import test_sweep
-from tests.orchestration.commands.sweep.test_sweep import FakeCluster, good_result, rows, run_sweep
+from tests.orchestration.commands.sweep import faked
+from tests.orchestration.commands.sweep.faked import FakeCluster, good_result, rows, run_sweep
 
-SCENARIO = replace(test_sweep.SCENARIO, is_quick=True)
+SCENARIO = replace(faked.SCENARIO, is_quick=True)
 
 
 class TimingCluster(FakeCluster):
@@ -29,8 +29,8 @@ class TimingCluster(FakeCluster):
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch):
-    monkeypatch.setattr(test_sweep, "SCENARIO", SCENARIO)
-    monkeypatch.setattr(test_sweep, "new_run", partial(test_sweep.new_run, scenario=SCENARIO))
+    monkeypatch.setattr(faked, "SCENARIO", SCENARIO)
+    monkeypatch.setattr(faked, "new_run", partial(faked.new_run, scenario=SCENARIO))
 
 
 def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
@@ -67,8 +67,8 @@ def test_a_pilot_runs_only_if_the_first_trial_is_overloaded(tmp_path, is_overloa
         return replace(good_result(), generator_cpu_share=cpu_share)
 
     cluster = TimingCluster()
-    run = test_sweep.new_run(tmp_path, pilot={"default_rate_per_s": SCENARIO.rate_per_s})
-    test_sweep.carry_on(run, cluster, trial)
+    run = faked.new_run(tmp_path, pilot={"default_rate_per_s": SCENARIO.rate_per_s})
+    faked.carry_on(run, cluster, trial)
     stored = read_run(run.folder.path)
     assert [row.generator_cpu_share for row in stored.rows] == [0.1] * len(plan(SCENARIO))
     assert bool(stored.set_aside) is is_overloaded

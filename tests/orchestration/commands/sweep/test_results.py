@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep.results import summarise
-from orchestration.engines.replica_check import Parity, ReplicaParity
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import (
     MachineUse,

@@ -16,11 +16,11 @@ from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
 from orchestration.commands.sweep.schedule import in_plan_order, is_distorted
 from orchestration.config.scenario import BURN_IN, PlannedTrial, burn_ins, plan
-from orchestration.engines.replica_check import Parity
+from orchestration.engines.interface.replica_check import Parity
 from orchestration.runs.records import TrialRow, read_run
 from orchestration.system.interrupt import Interrupted
 from orchestration.trials.locust import LoadgenError
-from tests.orchestration.commands.sweep.test_sweep import (
+from tests.orchestration.commands.sweep.faked import (
     SCENARIO,
     FakeCluster,
     carry_on,

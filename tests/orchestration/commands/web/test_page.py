@@ -17,9 +17,9 @@ from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.wording import status_of
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links, with_leader_zone
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.status import NodeState, Quorum
 from orchestration.engines.kv import KV
-from orchestration.engines.registry import find
-from orchestration.engines.status import NodeState, Quorum
 from orchestration.load.contract.live import Click, Offered, Second
 from orchestration.runner.clusters import differing_option
 

@@ -12,7 +12,7 @@ import pytest
 from orchestration.cli.main import run
 from orchestration.engines.base import ownership, programs
 from orchestration.engines.base.ownership import NOBODY, Account
-from orchestration.engines.engine import Program
+from orchestration.engines.interface.engine import Program
 from orchestration.engines.valkey import REDIS
 from orchestration.errors import ClusterError
 from orchestration.installation import command_to_install

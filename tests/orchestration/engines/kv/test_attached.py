@@ -3,82 +3,22 @@
 import json
 import os
 import time
-from typing import Any
 
 import httpx
 import pytest
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.kv.attached import AttachedKvCluster
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
-from orchestration.engines.replica_check import Parity, ReplicaParity
 from orchestration.errors import ClusterError
-from tests.orchestration.clusters import described
-
-LEADER = "http://leader"
+from tests.orchestration.engines.kv.fake_nodes import LEADER, FakeNodes, attached
 
 
 @pytest.fixture(autouse=True)
 def _notes(tmp_path, monkeypatch):
     """Keep one test from restoring what another left behind."""
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
-
-
-class FakeNodes:
-    """A leader that knows two followers by names of an inner network."""
-
-    def __init__(self, *, unready_answers=0):
-        self.known_leader: str | None = None
-        self.leader = "leader"
-        self.start_id = "s"
-        self.refused: set[str] = set()
-        self.unready_answers = unready_answers
-        self.quorum = 2
-        self.wanted: int | None = None
-        self.delays = [5.0, 7.0]
-        self.authorizations: set[str | None] = set()
-
-    def answer(self, request):
-        """Respond as the node at the request's URL."""
-        self.authorizations.add(request.headers.get("authorization"))
-        name, path = request.url.host, request.url.path
-        sent: dict[str, Any] = json.loads(request.content) if request.content else {}
-        if (name in self.refused) or (sent and path in self.refused):
-            raise httpx.ConnectError("refused", request=request)
-        if path == "/health":
-            role = "leader" if name == self.leader else "follower"
-            body = {"node_id": name, "role": role, "epoch": 1, "start_id": self.start_id}
-            return httpx.Response(200, json=body)
-        if path == "/ready" and self.unready_answers > 0:
-            self.unready_answers -= 1
-            error = {"code": "not_ready", "message": "The leader is not ready: 0 of 2 count."}
-            return httpx.Response(503, json={"error": error})
-        if path == "/admin/status":
-            url = f"http://inner-{name}"
-            body = {"leader_url": self.known_leader, "cluster_id": "c", "url": url}
-            return httpx.Response(200, json=body | {"wanted": self.wanted})
-        if path == "/admin/quorum":
-            self.quorum = sent.get("write_quorum", self.quorum)
-            return httpx.Response(200, json={"write_quorum": self.quorum, "followers": 2})
-        if path == "/admin/delays":
-            if sent:
-                self.delays = [sent["min_delay_ms"], sent["max_delay_ms"]]
-            low, high = self.delays
-            return httpx.Response(200, json={"min_delay_ms": low, "max_delay_ms": high})
-        link = {
-            "epoch": 1,
-            "contiguous": 0,
-            "holes": 0,
-            "connected": True,
-            "learner": False,
-        }
-        links = {f"http://inner-{f}": {"node_id": f, **link} for f in ("f1", "f2")}
-        body = {"epoch": 1, "last_seq": 0, "stable_seq": 0, "links": links}
-        return httpx.Response(200, json=body)
-
-    def control(self, token=None):
-        return NodeClient(token=token, transport=httpx.MockTransport(self.answer))
 
 
 class FailingNodes(FakeNodes):
@@ -101,11 +41,6 @@ class FailingNodes(FakeNodes):
         elif path != "/dump":
             return super().answer(request)
         return httpx.Response(200, json=self.contents)
-
-
-def attached(url, control, **settings):
-    """The cluster at a URL."""
-    return AttachedKvCluster(*described(url=url, **settings), control)
 
 
 def test_followers_are_those_that_the_leader_knows():

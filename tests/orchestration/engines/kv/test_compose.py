@@ -10,10 +10,10 @@ import pytest
 import yaml
 
 from orchestration.engines.background import lookup
+from orchestration.engines.interface.spec import Compose
 from orchestration.engines.kv import compose
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
-from orchestration.engines.spec import Compose
 from orchestration.errors import ClusterError
 from tests.orchestration.clusters import described
 

@@ -3,8 +3,8 @@
 import pytest
 from pymongo import errors
 
+from orchestration.engines.interface.probe import ProbeError
 from orchestration.engines.mongodb.probe import _probe_errors
-from orchestration.engines.probe import ProbeError
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.drivers.mongodb import _outcomes
 

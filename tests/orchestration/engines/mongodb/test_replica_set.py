@@ -11,7 +11,7 @@ import dns.resolver
 import pytest
 
 from orchestration.config.target import parse_target
-from orchestration.engines.registry import find
+from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.drivers.base import Committed, DriverError, Read, Write, client_of
 from orchestration.system.network import HOST, free_ports

@@ -10,8 +10,8 @@ import pymysql
 import pytest
 
 from orchestration.config.target import parse_probe_address
+from orchestration.engines.interface.probe import ProbeError, Symptom, probe_class
 from orchestration.engines.mysql import MYSQL
-from orchestration.engines.probe import ProbeError, Symptom, probe_class
 from orchestration.errors import UsageError
 from orchestration.load.drivers.base import DriverError, Write, client_of
 from orchestration.system.network import HOST

@@ -2,9 +2,9 @@
 
 import pytest
 
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.mysql import MYSQL
 from orchestration.engines.mysql.revealed import reveal
-from orchestration.engines.runbook import Policy, runbook_of
 
 
 def reading(**values):

@@ -19,11 +19,11 @@ import pytest
 from orchestration.cli import main
 from orchestration.config.target import parse_probe_address, parse_target
 from orchestration.engines.base.ownership import give
+from orchestration.engines.interface.probe import ProbeError, Symptom
 from orchestration.engines.lifecycle import inspect_cluster, open_cluster
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.local import PARAMETERS, PostgresCluster
 from orchestration.engines.postgres.probe import PostgresProbe
-from orchestration.engines.probe import ProbeError, Symptom
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.drivers.base import DriverError, Read, Write, client_of
 from orchestration.load.drivers.libpq import MAX_PREPARED, Statements

@@ -15,7 +15,7 @@ from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
+from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 
 _BLOCK = re.compile(r"([^\n]+)\n\n( *```\w*\n.*?\n *```)", re.DOTALL)

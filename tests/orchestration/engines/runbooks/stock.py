@@ -8,14 +8,14 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from orchestration.engines import faults
+from orchestration.engines.base import faults
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.registry import find
 from orchestration.engines.mongodb.cluster import MongoCluster
 from orchestration.engines.mysql.local import ACCOUNTS_FILE
 from orchestration.engines.mysql.mariadb import MariadbCluster
 from orchestration.engines.mysql.mysql import MysqlCluster
-from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres.local import PostgresCluster
-from orchestration.engines.registry import find
 from orchestration.engines.valkey.cluster import ValkeyCluster
 from tests.orchestration.clusters import described
 

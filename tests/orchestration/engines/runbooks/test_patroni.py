@@ -2,9 +2,9 @@
 
 import pytest
 
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.patroni import PATRONI
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.runbook import Policy, runbook_of
 
 
 def reading(names, *standbys):

@@ -7,10 +7,10 @@ from contextlib import closing, contextmanager
 import psycopg
 import pytest
 
-from orchestration.engines import faults
+from orchestration.engines.base import faults
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.probe import PostgresProbe
-from orchestration.engines.runbook import Policy, runbook_of
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.stock import INSERT, SECRET, blocked, stock_servers
 

@@ -7,13 +7,13 @@ from contextlib import closing
 
 import pytest
 
-from orchestration.engines.identity import Relation, identify
+from orchestration.engines.interface.identity import Relation, identify
+from orchestration.engines.interface.probe import probe_class
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.mysql.dialect import dialect_of
 from orchestration.engines.mysql.mariadb import number_of
 from orchestration.engines.mysql.mysql import count_of
 from orchestration.engines.mysql.runbook import LONGEST_TIMEOUT_MS
-from orchestration.engines.probe import probe_class
-from orchestration.engines.runbook import Policy, runbook_of
 from orchestration.errors import ClusterError
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until

@@ -6,9 +6,9 @@ from contextlib import ExitStack
 import pytest
 import redis
 
-from orchestration.engines.identity import Relation, identify
-from orchestration.engines.revealed import Revealed
-from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.engines.interface.identity import Relation, identify
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.valkey import REDIS
 from orchestration.engines.valkey.revealed import WAIT
 from orchestration.system.network import HOST

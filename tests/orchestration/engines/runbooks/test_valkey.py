@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from orchestration.engines.polling import wait_until
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.valkey import client as valkey
 from tests.orchestration.engines.runbooks.clients import verify_redis
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for

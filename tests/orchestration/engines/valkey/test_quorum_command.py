@@ -6,7 +6,7 @@ import pytest
 
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.request import SweepRequest, to_scenario
-from orchestration.engines.context import ClusterContext
+from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.errors import ClusterError, UsageError
 from orchestration.runner.clusters import resolve_cluster

@@ -55,7 +55,7 @@ del select.epoll
 ctypes.WinDLL = lambda _: SimpleNamespace(timeBeginPeriod=_begin_period)
 
 before, sys.platform = sys.platform, "win32"
-from orchestration.load import client, sockets  # noqa: E402, F401
+from orchestration.load.sending import client, sockets  # noqa: E402, F401
 
 sys.platform = before
 client.sys = SimpleNamespace(platform="win32")

@@ -16,7 +16,7 @@ import sys
 from typing import Any
 
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write, client_of
-from orchestration.load.sockets import open_client
+from orchestration.load.sending.sockets import open_client
 
 OPERATIONS = {"write": Write, "read": Read, "delete": Delete}
 

@@ -21,15 +21,21 @@ from gevent.server import StreamServer
 if sys.argv[1:] == ["windows"]:
     import as_on_windows  # noqa: F401 - first, since the load generator looks where it runs
 
-from orchestration.load import sockets
-from orchestration.load.client import NS_PER_S, Exchange, Request, now_ns, reduce_wakeup_latency
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
 from orchestration.load.drivers.kv import KvProtocol
 from orchestration.load.drivers.nats import NatsProtocol
-from orchestration.load.sockets import SocketClient, open_client
+from orchestration.load.sending import sockets
+from orchestration.load.sending.client import (
+    NS_PER_S,
+    Exchange,
+    Request,
+    now_ns,
+    reduce_wakeup_latency,
+)
+from orchestration.load.sending.sockets import SocketClient, open_client
 
 if TYPE_CHECKING:
-    from orchestration.load.client import Client
+    from orchestration.load.sending.client import Client
 
 TIMEOUT_S = 0.3
 UNKNOWN_FAMILY = 255

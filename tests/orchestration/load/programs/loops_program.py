@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any
 import gevent
 from gevent.event import Event
 
-from orchestration.load.client import NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.workload import arrival_offsets_ns
-from orchestration.load.driver_clients import GreenletClient
 from orchestration.load.drivers.base import Driver, DriverError, UnderAcknowledgedError, Write
-from orchestration.load.loops import ClosedLoop, OpenLoop
-from orchestration.load.recorder import Recorder
-from orchestration.load.waiting import WaitingClients
+from orchestration.load.measuring.loops import ClosedLoop, OpenLoop
+from orchestration.load.measuring.recorder import Recorder
+from orchestration.load.measuring.waiting import WaitingClients
+from orchestration.load.sending.client import NS_PER_S, Exchange, Request, now_ns
+from orchestration.load.sending.driver_clients import GreenletClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -12,10 +12,10 @@ from typing import Any
 
 import gevent
 
-from orchestration.load.client import NS_PER_S, Client, Exchange, Request, Series, now_ns
-from orchestration.load.driver_clients import PollingClient
 from orchestration.load.drivers.base import DriverError, Read, Write
 from orchestration.load.drivers.pool import MAX_POLLED_VALUE, PENDING, PollableDriver
+from orchestration.load.sending.client import NS_PER_S, Client, Exchange, Request, Series, now_ns
+from orchestration.load.sending.driver_clients import PollingClient
 
 POOL = 2
 

@@ -8,8 +8,8 @@ import gevent
 from gevent.event import Event
 from locust import task
 
-from orchestration.load import sql_client
 from orchestration.load.drivers.base import DriverError
+from orchestration.load.sending import sql_client
 from orchestration.load.sql import SqlUser
 
 SELL = "UPDATE stock SET n = n - 1 WHERE id = %s"

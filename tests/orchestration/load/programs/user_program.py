@@ -15,11 +15,11 @@ from gevent.event import AsyncResult
 from gevent.pywsgi import WSGIServer
 from locust.env import Environment
 
-from orchestration.load.client import NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.workload import MAX_SCAN_KEYS, key_name
-from orchestration.load.run import Run, load_records
-from orchestration.load.sockets import open_client
+from orchestration.load.measuring.run import Run, load_records
+from orchestration.load.sending.client import NS_PER_S, Exchange, Request, now_ns
+from orchestration.load.sending.sockets import open_client
 from orchestration.load.user import KvUser
 
 if TYPE_CHECKING:

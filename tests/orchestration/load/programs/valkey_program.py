@@ -16,10 +16,10 @@ import gevent
 
 from orchestration.load.drivers import valkey
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
-from orchestration.load.sockets import open_client
+from orchestration.load.sending.sockets import open_client
 
 if TYPE_CHECKING:
-    from orchestration.load.client import Client
+    from orchestration.load.sending.client import Client
 
 LIMIT_S = 30.0
 

@@ -11,7 +11,7 @@ from locust import events
 from orchestration.load.user import KvUser
 
 if TYPE_CHECKING:
-    from orchestration.load.client import Request
+    from orchestration.load.sending.client import Request
 
 
 class Writes(KvUser):

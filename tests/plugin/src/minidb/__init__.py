@@ -1,6 +1,6 @@
 """Describes minidb to Quorumeter. This module must not import the cluster or the driver."""
 
-from orchestration.engines.engine import Engine, Manual, Program
+from orchestration.engines.interface.engine import Engine, Manual, Program
 
 MINIDB = Engine(
     name="minidb",

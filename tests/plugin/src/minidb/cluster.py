@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
-from orchestration.engines.status import FollowerPosition, Positions, Promotion
+from orchestration.engines.interface.status import FollowerPosition, Positions, Promotion
 from orchestration.errors import ClusterError
 
 HOST = "127.0.0.1"

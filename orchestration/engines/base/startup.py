@@ -1,0 +1,55 @@
+"""Has an engine create a cluster, and runs it. `lifecycle` also knows background clusters."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
+
+from orchestration.engines.base.released_cluster import ClusterOrder, with_current_interface
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.errors import ClusterError
+
+
+def new_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    module = import_module(engine.module)
+    if hasattr(module, "create_cluster"):
+        cluster: Cluster = module.create_cluster(engine, spec, context)
+    else:
+        cluster = with_current_interface(module.make_cluster(ClusterOrder.of(spec, context)))
+    return cluster
+
+
+@contextmanager
+def running_cluster(cluster: Cluster, context: ClusterContext) -> Iterator[Cluster]:
+    """Like `open_cluster`, for a cluster that has already been created."""
+    try:
+        with without_client_variables(cluster):
+            cluster.start()
+            yield cluster
+    except BaseException:
+        # The first error is the one to report, but the user must learn what is left to clean up.
+        with context.held():
+            try:
+                cluster.stop()
+            except ClusterError as problem:
+                context.say(str(problem))
+        raise
+    with context.held():
+        cluster.stop()
+
+
+@contextmanager
+def without_client_variables(cluster: Cluster) -> Iterator[None]:
+    """Unset a local cluster's `Engine.client_variables`, for this process and those it starts.
+
+    libpq reads the environment itself, and no connection parameter cancels PGSERVICE or PGTZ.
+    """
+    prefixes = getattr(cluster, "client_variables", ())
+    hidden = {name: os.environ.pop(name) for name in [*os.environ] if name.startswith(prefixes)}
+    try:
+        yield
+    finally:
+        os.environ.update(hidden)

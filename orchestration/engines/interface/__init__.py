@@ -1,0 +1,1 @@
+"""What an engine implements and what commands may use, without any particular engine."""

@@ -1,0 +1,244 @@
+"""The replica check: compares the data of each follower with the leader's, for any engine."""
+
+import math
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Literal, Protocol, Self, get_args
+
+import msgspec
+
+from orchestration.engines.interface.capabilities import positions_of
+from orchestration.engines.interface.polling import POLL_S
+from orchestration.engines.interface.status import FollowerPosition, Positions
+from orchestration.errors import ClusterError
+from orchestration.text import count
+
+# From best to worst: a cluster has the status of its worst replica.
+ParityStatus = Literal["match", "none", "error", "mismatch"]
+MAX_NAMED_KEYS = 20
+MAX_COMPARISONS = 20
+COMPARE_AGAIN_AFTER_S = 1.0
+
+
+class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The comparison of one follower with its leader.
+
+    Attributes:
+        url: the follower's URL, or its name if only positions were compared.
+        status: ``error`` if the two could not be compared; ``detail`` has the reason.
+        mismatch_keys: keys that the follower lacks, or has with another version or value.
+        extra_keys: keys that only the follower has. Both lists are sorted, and have at most
+            `MAX_NAMED_KEYS`.
+        detail: a clause that explains the status, or empty.
+    """
+
+    url: str
+    status: ParityStatus
+    mismatch_keys: tuple[str, ...] | None = None
+    extra_keys: tuple[str, ...] | None = None
+    detail: str = ""
+
+
+class Parity(msgspec.Struct, frozen=True):
+    """The comparison of all followers; the status is "none" if there are none.
+
+    Attributes:
+        key_count: how many of the leader's keys were compared; None if no data was read.
+    """
+
+    status: ParityStatus
+    replicas: tuple[ReplicaParity, ...] = ()
+    key_count: int | None = None
+
+    @classmethod
+    def of(cls, replicas: Iterable[ReplicaParity], key_count: int | None = None) -> Self:
+        comparisons = tuple(replicas)
+        statuses = [replica.status for replica in comparisons]
+        worst: ParityStatus = max(statuses, key=get_args(ParityStatus).index, default="none")
+        return cls(worst, comparisons, key_count)
+
+
+# How long to wait for followers that no longer catch up; the longest link delay is added.
+SETTLE_TIMEOUT_S = 10.0
+# After this long, a command prints which followers it waits for.
+PATIENCE_S = 1.0
+
+
+class Replicas(Protocol):
+    """The part of a cluster that the check reads."""
+
+    @property
+    def leader_url(self) -> str: ...
+
+    @property
+    def follower_urls(self) -> Mapping[str, str]: ...
+
+    def contents(self, url: str) -> Mapping[str, str]: ...
+
+
+def wait_until_settled(
+    behind: Callable[[], Mapping[str, int]],
+    say: Callable[[str], None],
+    *,
+    longest_delay_ms: float = 0.0,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> None:
+    """Return once no follower is behind, or the followers have stopped catching up.
+
+    After an overload they may need a minute, so there is no time limit while they make progress.
+    If other clients keep writing, the followers never catch up, but their lag also stops shrinking.
+
+    Args:
+        behind: returns the followers that are behind, each with the number of entries it lacks.
+        say: prints once which followers are behind, after `PATIENCE_S`.
+        longest_delay_ms: upper end of the injected link delays, added to `SETTLE_TIMEOUT_S`.
+        clock: seconds, monotonic.
+        sleep: waits that many seconds.
+    """
+    began_s = progress_s = clock()
+    fewest, is_reported = math.inf, False
+    while lags := behind():
+        now_s = clock()
+        missing = sum(lags.values())
+        if missing < fewest:
+            fewest, progress_s = missing, now_s
+        if now_s >= progress_s + SETTLE_TIMEOUT_S + longest_delay_ms / 1_000:
+            return
+        if not is_reported and now_s >= began_s + PATIENCE_S:
+            say(f"Waiting for these followers to catch up: {', '.join(lags)}.")
+            is_reported = True
+        sleep(POLL_S)
+
+
+def behind(positions: Positions | None, goal: int | None = None) -> dict[str, int]:
+    """How many entries each connected follower is behind ``goal``, or else behind the leader."""
+    if positions is None:
+        return {}
+    wanted = positions.leader if goal is None else goal
+    return {
+        follower.name: wanted - follower.position
+        for follower in positions.followers
+        if follower.position is not None and follower.position < wanted
+    }
+
+
+def compare_followers(
+    follower_urls: Mapping[str, str],
+    compare_one: Callable[[str, str], ReplicaParity],
+    key_count: int | None,
+) -> Parity:
+    """Compare each follower: ``compare_one`` gets its key and value in ``follower_urls``."""
+
+    def result(known_url: str, url: str) -> ReplicaParity:
+        try:
+            return compare_one(known_url, url)
+        except ClusterError as problem:
+            return ReplicaParity(url, "error", detail=str(problem))
+
+    return Parity.of(map(result, follower_urls, follower_urls.values()), key_count)
+
+
+def nothing_compared(follower_urls: Mapping[str, str], reason: object) -> Parity:
+    """Return an ``error`` for each follower: the leader's data cannot be compared."""
+    detail = f"the leader's data could not be read: {reason}"
+    return Parity.of(ReplicaParity(url, "error", detail=detail) for url in follower_urls.values())
+
+
+def compare(
+    url: str, leader: Mapping[str, object], follower: Mapping[str, object]
+) -> ReplicaParity:
+    """Compare a leader's keys and their values with those of the follower at ``url``."""
+    mismatch = sorted(key for key, value in leader.items() if follower.get(key) != value)
+    extra = sorted(follower.keys() - leader.keys())
+    if not mismatch and not extra:
+        return ReplicaParity(url=url, status="match")
+    return ReplicaParity(
+        url=url,
+        status="mismatch",
+        mismatch_keys=tuple(mismatch[:MAX_NAMED_KEYS]),
+        extra_keys=tuple(extra[:MAX_NAMED_KEYS]),
+        detail=(
+            f"{count(len(mismatch), 'missing or different key')} and "
+            f"{count(len(extra), 'extra key')}"
+        ),
+    )
+
+
+def compare_contents(
+    cluster: Replicas,
+    say: Callable[[str], None] = lambda _: None,
+    *,
+    tag: str = "",
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> Parity:
+    """Wait until the followers have caught up with the leader, then compare all their keys.
+
+    Writes must have stopped, except that with a ``tag`` other clients may keep writing. Only keys
+    with the tag are then compared, and followers must reach the leader's current position.
+    """
+
+    def contents(url: str) -> dict[str, str]:
+        return {key: value for key, value in cluster.contents(url).items() if tag in key}
+
+    def compare_once() -> Parity | None:
+        """Return None if a change of the leader's data may explain a mismatch."""
+        first = positions_of(cluster) if tag else None
+        goal = None if first is None else first.leader
+        wait_until_settled(
+            lambda: behind(positions_of(cluster), goal), say, clock=clock, sleep=sleep
+        )
+        leader = contents(cluster.leader_url)
+        parity = compare_followers(
+            cluster.follower_urls, lambda _, url: compare(url, leader, contents(url)), len(leader)
+        )
+        if parity.status == "mismatch" and contents(cluster.leader_url) != leader:
+            return None
+        return parity
+
+    # An overloaded leader keeps applying writes that their clients have abandoned.
+    try:
+        for _ in range(MAX_COMPARISONS):
+            if parity := compare_once():
+                return parity
+            sleep(COMPARE_AGAIN_AFTER_S)
+    except ClusterError as problem:
+        return nothing_compared(cluster.follower_urls, problem)
+    return nothing_compared(cluster.follower_urls, "it was still changing")
+
+
+def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: str = "") -> Parity:
+    """Check that every follower reaches the leader's current log position; no data is read.
+
+    Other clients may keep writing.
+
+    Args:
+        timeout_s: the longest wait for followers that are still catching up.
+        hint: a clause on how to compare more, for the detail of a follower that matches.
+    """
+    deadline_s = time.monotonic() + timeout_s
+
+    def positions() -> Positions:
+        return positions_of(cluster) or Positions(0, ())
+
+    try:
+        goal = positions().leader
+        with suppress(ClusterError):
+            wait_until_settled(
+                lambda: behind(positions(), goal) if time.monotonic() < deadline_s else {},
+                lambda _: None,
+            )
+        return Parity.of(_by_position(follower, goal, hint) for follower in positions().followers)
+    except ClusterError as problem:
+        return nothing_compared({"": cluster.leader_url}, problem)
+
+
+def _by_position(follower: FollowerPosition, leader: int, hint: str) -> ReplicaParity:
+    if follower.position is None:
+        return ReplicaParity(follower.name, "error", detail="it is not connected to the leader")
+    if follower.position < leader:
+        return ReplicaParity(follower.name, "error", detail="it did not catch up with the leader")
+    detail = "only log positions were compared" + (f"; {hint}" if hint else "")
+    return ReplicaParity(follower.name, "match", detail=detail)

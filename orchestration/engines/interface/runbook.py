@@ -1,0 +1,268 @@
+"""What every engine's runbook is made of.
+
+A runbook module has two functions. ``parameters`` returns the engine's settings for a `Policy`.
+Local clusters are configured from it, and ``runbook`` prints the same settings for an operator.
+`tests/orchestration/engines/runbooks` executes every step on servers with default settings.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from importlib import import_module
+
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.engines.interface.engine import Engine, Manual
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.text import count, plural, series
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wait:
+    """Whose acknowledgments a write waits for.
+
+    Attributes:
+        k: how many followers.
+        among: the names of the followers that count; empty if all do.
+    """
+
+    k: int
+    among: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """The replication that a cluster is to have.
+
+    Attributes:
+        k: the write quorum.
+        followers: how many followers the cluster has.
+        ack: when a follower acknowledges a write, a key of `Engine.acks`.
+        settings: the values of ``--set``.
+        names: the names of the servers, if known.
+        has_real_names: whether the names are those of the user's own servers.
+        left_out: other followers, which were not measured but can acknowledge writes.
+        zones: the zone of each server by name, the current leader first; empty if none are known.
+        is_existing: whether it is for the user's own cluster.
+        is_by_priority: whether that was measured waiting for particular followers, not the fastest.
+        url: the address of its newest drill, or else of its sweep; empty if neither exists.
+        readings: what it revealed at the start of each run and after each outage, oldest first.
+        initial_readings: only those from the start of a run, when no failover was in progress.
+    """
+
+    engine: Engine
+    k: int
+    followers: int
+    ack: str
+    settings: Mapping[str, str] = field(default_factory=dict)
+    names: tuple[str, ...] = ()
+    has_real_names: bool = False
+    left_out: tuple[str, ...] = ()
+    zones: Mapping[str, str] = field(default_factory=dict)
+    is_existing: bool = False
+    is_by_priority: bool = False
+    url: str = ""
+    readings: tuple[Revealed, ...] = ()
+    initial_readings: tuple[Revealed, ...] = ()
+
+    @property
+    def now(self) -> Revealed:
+        """The newest reading; an empty one if there is none."""
+        return self.readings[-1] if self.readings else Revealed()
+
+    def setting(self, name: str) -> str:
+        """The value of one of `Engine.settings`."""
+        return self.settings.get(name) or next(iter(self.engine.settings[name]))
+
+    def outside_zone_of(self, leader: str) -> tuple[str, ...]:
+        """The servers that do not share the zone of this one; a server without a zone is alone."""
+        zone = self.zones[leader]
+        return tuple(
+            name for name, at in self.zones.items() if name != leader and (at != zone or not at)
+        )
+
+    def wait_of(self, leader: str) -> Wait:
+        """What writes must wait for under this leader to survive the failure of its zone.
+
+        Followers in the leader's zone acknowledge first and fail together with it. If there are k
+        or more of them, an engine that takes names waits only for followers in other zones.
+        """
+        any_follower = Wait(k=self.k)
+        if self.engine.takes_names and self.k and leader in self.zones:
+            outside = self.outside_zone_of(leader)
+            if self.k <= len(outside) and not self._survives(leader, any_follower):
+                return Wait(k=self.k, among=outside)
+        return any_follower
+
+    @property
+    def wait(self) -> Wait:
+        """What writes wait for under the current leader."""
+        return self.wait_of(next(iter(self.zones), ""))
+
+    @property
+    def candidates(self) -> int:
+        """How many followers count toward k under the current leader."""
+        return len(self.wait.among) or self.followers
+
+    @property
+    def needed_for_failover(self) -> int:
+        """The fewest candidates that always include one with every acknowledged write."""
+        return min(self.candidates - self.k + 1, self.candidates)
+
+    def survives_zone_of(self, leader: str) -> bool:
+        """Whether every acknowledged write is outside this leader's zone."""
+        return self._survives(leader, self.wait_of(leader))
+
+    @property
+    def layout(self) -> Layout:
+        """Where the servers are under the current leader, and which of them count."""
+        if not self.zones:
+            return Layout([""] * self.followers, needs_majority=self.engine.needs_majority)
+        return self._layout_under(next(iter(self.zones)), self.wait)
+
+    def _layout_under(self, leader: str, wait: Wait) -> Layout:
+        followers = [name for name in self.zones if name != leader]
+        return Layout(
+            zones=[self.zones[name] for name in followers],
+            leader_zone=self.zones[leader],
+            counted=frozenset(map(followers.index, wait.among)) or None,
+            needs_majority=self.engine.needs_majority,
+        )
+
+    def _survives(self, leader: str, wait: Wait) -> bool:
+        guaranteed = guarantees(self._layout_under(leader, wait), wait.k)
+        if guaranteed.leader_zone is None:  # a leader without a zone fails alone
+            return guaranteed.failures_without_loss > 0
+        return guaranteed.leader_zone.keeps_writes
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An instruction, and the text to paste for it.
+
+    Attributes:
+        text: what to do and where, in Markdown.
+        code: valid as it stands, except for addresses in capitals that the text says to fill in.
+        language: of the code, for syntax highlighting.
+        servers: the names of the servers that it is for, if that differs by name.
+    """
+
+    text: str
+    code: str = ""
+    language: str = ""
+    servers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Runbook:
+    """What an operator needs to apply a `Policy`.
+
+    Attributes:
+        title: the recommendation in the engine's words, without k or a period: "Send `WAIT 1`". It
+            begins with "Keep" if the setting is in force.
+        now: a sentence on the setting that was last seen; empty if none was.
+        configuration: the steps from that state to the policy; none if it is in force.
+        rollback: the steps back to the state that was seen before the policy was applied.
+        emergency: the steps that let blocked writes continue.
+        after_failover: sentences on what a failover changes about the protection or availability
+            of writes, and on the operator's choices; empty if it changes nothing.
+        loss_causes: sentences on how a drill can lose writes despite this k.
+        cautions: what the readings show that puts the cost or the protection in doubt.
+        drill_url: `Policy.url` with this k, if clients choose k; otherwise empty.
+        conditions: sentences on when an acknowledged write is on fewer than k followers after all.
+        too_few: a sentence on what happens to writes while too few followers are reachable.
+        downtime_notes: sentences on what makes a real failover slower than the measured ones.
+        untested: where the configuration differs from that of the runs, as noun phrases.
+        attach_notes: sentences on what ``sweep --attach`` needs to measure this configuration.
+    """
+
+    title: str = ""
+    now: str = ""
+    configuration: tuple[Step, ...]
+    verification: tuple[Step, ...] = ()
+    failover: tuple[Step, ...] = ()
+    rollback: tuple[Step, ...] = ()
+    emergency: tuple[Step, ...] = ()
+    after_failover: str = ""
+    loss_causes: str = ""
+    cautions: tuple[str, ...] = ()
+    drill_url: str = ""
+    conditions: tuple[str, ...] = ()
+    too_few: str = ""
+    downtime_notes: tuple[str, ...] = ()
+    untested: tuple[str, ...] = ()
+    attach_notes: tuple[str, ...] = ()
+
+
+def replication_of(policy: Policy) -> str:
+    """Return a noun phrase, such as "synchronous replication to 1 of 2 standbys"."""
+    if not policy.k:
+        return "asynchronous replication"
+    return f"synchronous replication to {policy.k} of {candidates_of(policy)}"
+
+
+def candidates_of(policy: Policy) -> str:
+    followers = count(policy.candidates, policy.engine.follower_noun)
+    return f"{followers} in other zones" if policy.wait.among else followers
+
+
+def fence_old_leader(policy: Policy) -> Step:
+    leader = policy.engine.leader_noun
+    return Step(
+        f"Once you have decided to replace the {leader} rather than recover it, make sure that it "
+        "is stopped and cannot restart automatically."
+    )
+
+
+def left_out_clause(policy: Policy) -> str:
+    return f"The sweep excluded {series(map('`{}`'.format, policy.left_out))}"
+
+
+def if_too_few(policy: Policy) -> str:
+    """Return the clause that begins `Runbook.too_few`: "If fewer than 2 standbys are reachable"."""
+    noun = policy.engine.follower_noun
+    if policy.wait.among:
+        noun = f"listed {noun}"
+    if policy.k <= 1:
+        return f"If no {noun} is reachable"
+    return f"If fewer than {policy.k} {plural(noun)} are reachable"
+
+
+def reach_followers(policy: Policy) -> str:
+    """Return the sentence on how many followers a failover without data loss needs."""
+    noun, wait = policy.engine.follower_noun, policy.wait
+    if not policy.k:
+        return f"With k=0, no {noun} is guaranteed to have every acknowledged write."
+    needed, candidates = policy.needed_for_failover, policy.candidates
+    which = f"At least {needed} of the {candidates} {plural(noun)}"
+    if needed == candidates:
+        which = {1: f"The {noun}", 2: f"Both {plural(noun)}"}.get(
+            needed, f"All {needed} {plural(noun)}"
+        )
+    where = f" outside the {policy.engine.leader_noun}'s zone" if wait.among else ""
+    return f"{which}{where} must be reachable for a failover without data loss."
+
+
+def runbook_of(policy: Policy) -> Runbook:
+    # An engine that is derived from one of ours inherits the runbook, but may have its own setting.
+    if not policy.engine.runbook or policy.engine.manual.setting != Manual().setting:
+        return _from_manual(policy)
+    runbook: Runbook = import_module(policy.engine.runbook).runbook(policy)
+    return runbook
+
+
+def _from_manual(policy: Policy) -> Runbook:
+    """The runbook of an engine that has only an `Engine.manual`."""
+    engine, k = policy.engine, policy.k
+    manual = engine.manual
+    values = {name: policy.setting(name) for name in engine.settings}
+    names = ", ".join(policy.wait.among or policy.names)
+    lines = [
+        manual.setting.format(k=k, w=k + 1, members=2 * k + 1, names=names, **values),
+        manual.by_ack.get(policy.ack, "").format(k=k),
+    ]
+    code = "\n".join(filter(None, lines)) if k else manual.at_k0
+    return Runbook(
+        configuration=(Step(f"Apply this setting. {manual.names}".strip(), code),),
+        failover=(Step(manual.next_leader),),
+        rollback=(Step(f"Restore the previous value. {manual.change}".strip()),),
+        too_few=f"{if_too_few(policy)}, {manual.too_few}.",
+    )

@@ -1,0 +1,1 @@
+"""Interfaces and file formats that exist only for released versions."""

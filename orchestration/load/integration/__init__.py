@@ -1,0 +1,1 @@
+"""Connects the load to Locust's events, options, processes and web UI."""

@@ -1,0 +1,218 @@
+"""Connects an `Observer` to Locust's events, for locustfiles that know nothing of Quorumeter."""
+# mypy: disable-error-code="no-untyped-call"
+# Locust's event hooks are not typed.
+
+from __future__ import annotations
+
+import gc
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from locust import User
+from locust.clients import HttpSession
+from locust.contrib.fasthttp import FastHttpSession
+from locust.exception import InterruptTaskSet, RescheduleTask
+
+from orchestration.load.contract.live import Offered, Steering
+from orchestration.load.contract.request_log import ORIGIN_VARIABLE, TASK_EXCEPTIONS
+from orchestration.load.integration import cluster_page
+from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordinator
+from orchestration.load.integration.options import plan_from
+from orchestration.load.integration.request_logger import RequestLogger
+from orchestration.load.integration.source_lines import describe, location
+from orchestration.load.measuring.observer import Observer, error_code, request_name, track_requests
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from locust.env import Environment
+    from locust.event import Events
+    from locust.web import WebUI
+
+    from orchestration.load.contract.results import TimelineRow
+    from orchestration.load.measuring.recorder import Ended
+
+
+class ObserverHooks:
+    """The listeners of one Locust process.
+
+    Args:
+        path: the user's locustfile.
+        settings: the values of the load's options, which a worker gets from its master instead.
+    """
+
+    def __init__(self, path: Path, settings: Mapping[str, str]) -> None:
+        self._path, self._settings = path, settings
+        self._environment: Any = None
+        self._coordinator: Coordinator
+        self._observer: Observer | None = None
+        self._logger: RequestLogger | None = None
+        self._is_running = self._has_succeeded = False
+        self._last_failure = self._problem = ""
+
+    def install(self, events: Events) -> None:
+        for session in (HttpSession, FastHttpSession):
+            session.request = track_requests(session.request)  # type: ignore[method-assign]
+        # First, so that the time of the file's own listeners does not shift a request's start.
+        # Locust calls the listeners of `quitting` in reverse order.
+        for event, listener in (
+            (events.init, self._on_init),
+            (events.test_start, self._on_test_start),
+            (events.spawning_complete, self._on_spawned),
+            (events.request, self._on_request),
+            (events.user_error, self._on_user_error),
+            (events.test_stopping, self._on_test_stopping),
+            (events.quitting, self._on_quitting),
+        ):
+            event._handlers.insert(0, listener)  # noqa: SLF001 - `add_listener` can only append
+
+    def _on_init(self, environment: Environment, web_ui: WebUI | None, **_: object) -> None:
+        self._environment = environment
+        self._coordinator = Coordinator(environment, self._end_run)
+        if web_ui is not None:
+            cluster_page.serve(web_ui, self._steer)
+        if origin_ns := os.environ.pop(ORIGIN_VARIABLE, ""):
+            folder = Path(self._settings["results_dir"])
+            self._logger = RequestLogger(folder, int(origin_ns), self._environment.runner.quit)
+        gc.collect()
+
+    def _on_test_start(self, **_: object) -> None:
+        self._is_running, self._has_succeeded = True, False
+        self._last_failure = self._problem = ""
+        if self._coordinator.is_worker:
+            return
+        self._environment.parsed_options.quorumeter_settings = dict(self._settings)
+        try:
+            self._coordinator.expect_results(self._settings.get("results_dir", ""))
+            self._coordinator.assign_shares()
+        except (ValueError, OSError) as error:
+            self._abort(str(error))
+
+    def _on_spawned(self, **_: object) -> None:
+        share, environment = self._coordinator.share, self._environment
+        if share is not None and self._is_running and self._observer is None:
+            plan = plan_from(environment.parsed_options.quorumeter_settings)
+            users = environment.runner.user_greenlets
+            # A user with a `fixed_count` may stop in the warm-up, such as after preparing data.
+            fixed = [user for user in users if user and user.args[0].fixed_count]
+            weighted = sum(
+                count
+                for name, count in environment.runner.target_user_classes_count.items()
+                if not environment.user_classes_by_name[name].fixed_count
+            )
+
+            if self._logger is not None:
+                self._logger.count_users(users, environment.runner.target_user_count)
+
+            def count_needed() -> int:
+                if self._logger is not None:
+                    return 0  # a drill reports the users that stopped
+                # Without an end, this is the live page, on which the number of users changes.
+                return weighted + sum(not user.dead for user in fixed) if plan.has_end else 1
+
+            self._observer = Observer(
+                plan, share, users, self._on_second, self._on_done, count_needed
+            )
+
+    def _on_request(
+        self,
+        request_type: object = None,
+        name: object = None,
+        response_time: float | None = None,
+        exception: object = None,
+        response: object = None,
+        **_: object,
+    ) -> None:
+        label = request_name(request_type, name)
+        error = None
+        if exception:
+            error = error_code(exception, response)
+            self._last_failure = f"{label} failed with {error}"
+        elif response_time is None:  # Locust allows that, for events that have no duration
+            return
+        else:
+            self._has_succeeded = True
+        self._record(label, response_time or 0.0, error, response)
+
+    def _record(
+        self, name: str, response_ms: float, error: str | None, response: object = None
+    ) -> None:
+        if self._observer is not None:
+            self._observer.record(name, response_ms, error)
+        if self._logger is not None:
+            self._logger.record(name, response_ms, error, response)
+
+    def _on_user_error(self, user_instance: object, exception: Exception, **_: object) -> None:
+        if isinstance(exception, InterruptTaskSet | RescheduleTask):
+            return
+        self._last_failure = describe(exception, self._path)
+        if isinstance(user_instance, User):  # and not a TaskSet: Locust ends this user
+            self._abort(
+                f"A user failed in on_start, so the load is incomplete. {self._last_failure}"
+            )
+        else:
+            code = f"{type(exception).__name__} at {location(exception, self._path)}"
+            self._record(TASK_EXCEPTIONS, 0.0, code)
+
+    def _on_second(self, row: TimelineRow, ended: Mapping[str, Ended]) -> None:
+        if share := self._coordinator.share:
+            self._coordinator.send_second(share, row)
+        if cluster_page.IS_WANTED:
+            self._send_offered()
+            cluster_page.send(cluster_page.second_of(row, ended, is_last=self._observer is None))
+
+    def _on_done(self) -> None:
+        if self._observer is None:
+            return
+        if not self._has_succeeded and self._last_failure:
+            self._abort(f"No request succeeded. The last failure was: {self._last_failure}")
+        elif not self._observer.is_complete:
+            missing, needed = self._observer.users_missing, self._observer.users_needed
+            stopped = "All" if missing == needed else f"{missing} of {needed}"
+            self._abort(
+                f"{stopped} users of {self._path.name} stopped before the end of the measurement. "
+                "Only users with a fixed_count may stop, and only during --warmup."
+            )
+        else:
+            self._end_run()
+
+    def _abort(self, problem: str) -> None:
+        if self._is_running:
+            observer = self._take_observer()
+            self._problem = problem
+            if observer is not None:
+                observer.close()
+            self._coordinator.abort(problem, FAILED_EXIT_CODE)
+            self._send_offered()
+
+    def _take_observer(self) -> Observer | None:
+        observer = self._observer
+        self._is_running, self._observer = False, None
+        return observer
+
+    def _end_run(self) -> None:
+        observer = self._take_observer()
+        if observer is not None:
+            self._coordinator.send_result(observer.share, observer.close())
+
+    def _on_test_stopping(self, **_: object) -> None:
+        self._coordinator.collect()
+
+    def _on_quitting(self, **_: object) -> None:
+        self._coordinator.collect()
+        # Many files set an exit code if Locust's statistics miss a goal. That is no failed trial.
+        self._environment.process_exit_code = self._coordinator.exit_code
+
+    def _steer(self, steering: Steering) -> None:
+        runner = self._environment.runner
+        if steering.users:
+            runner.start(steering.users, spawn_rate=max(steering.users, runner.user_count))
+        elif steering.users == 0:
+            runner.stop()
+        self._send_offered()
+
+    def _send_offered(self) -> None:
+        if cluster_page.IS_WANTED:
+            users = self._environment.runner.target_user_count if self._is_running else 0
+            cluster_page.send(Offered(users=users, problem=self._problem))

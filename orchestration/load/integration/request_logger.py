@@ -1,0 +1,130 @@
+"""Writes each request of ordinary Locust users to a file, for the timeline of a drill."""
+
+from __future__ import annotations
+
+import re
+import traceback
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+from urllib.parse import parse_qsl, urlsplit
+
+import gevent
+import msgspec
+import psutil
+
+from orchestration.load.contract.request_log import (
+    FILE_NAME,
+    STEADY_DEMAND_FILE,
+    Line,
+    Response,
+    Waiting,
+    clock_ns,
+)
+from orchestration.load.integration.steady_demand import SteadyDemand
+from orchestration.load.measuring.observer import in_flight, request_name
+from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, now_ns
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+    from pathlib import Path
+
+TICK_S = 0.25
+REDIRECTS = (301, 302, 303, 307, 308)
+_FAILURE = re.compile("error|fail", re.IGNORECASE)
+
+
+class RequestLogger:
+    """Needs no orderly end, because Windows gives a terminated process none.
+
+    Args:
+        on_orphaned: called if the drill was killed, since nothing else would end the load.
+    """
+
+    def __init__(self, folder: Path, origin_ns: int, on_orphaned: Callable[[], None]) -> None:
+        self._file = (folder / FILE_NAME).open("ab")
+        self._origin_ns = origin_ns
+        self._users: Collection[Any] | None = None
+        self._started_users = 0
+        self._demand_flag = folder / STEADY_DEMAND_FILE
+        self._demand: SteadyDemand | None = None
+        # The responses since all users were started, and that time.
+        self._responses = self._started_ns = 0
+        gevent.spawn(self._tick, psutil.Process().parent(), on_orphaned)
+
+    def count_users(self, users: Collection[Any], started: int) -> None:
+        """Logs from now on how many users run. Locust keeps the collection up to date."""
+        self._users, self._started_users = users, started
+        self._responses, self._started_ns = 0, now_ns()
+
+    def record(self, name: str, response_ms: float, error: str | None, response: object) -> None:
+        """Records a request that the calling user has just finished."""
+        end_ns = clock_ns() - self._origin_ns
+        user = gevent.getcurrent()
+        # Locust has no event for the end of `on_start`, which each TaskSet can have too.
+        callers = {frame.f_code.co_name for frame, _ in traceback.walk_stack(None)}
+        line = Response(
+            name,
+            end_ns - round(response_ms * NS_PER_MS),
+            end_ns,
+            error or "",
+            user=getattr(user, "minimal_ident", 0),
+            redirect=_redirect_of(response),
+            is_setup=bool(callers & {"on_start", "on_stop"}),
+            # Only `catch_response` puts off the event until after the client's call has returned.
+            is_checked=response is not None and user not in in_flight,
+        )
+        self._write(line)
+        self._responses += 1
+
+    def _tick(self, drill: psutil.Process | None, on_orphaned: Callable[[], None]) -> None:
+        try:
+            while drill and drill.is_running():
+                end_ns = clock_ns() - self._origin_ns
+                offset_ns = end_ns - now_ns()
+                since_ns = {  # the oldest of each name comes last
+                    request_name(method, name): start_ns + offset_ns
+                    for start_ns, method, name in reversed(in_flight.values())
+                }
+                if self._users is None:
+                    self._write(Waiting(end_ns, since_ns))
+                else:
+                    running = len(self._users)
+                    stopped = max(self._started_users - running, 0)
+                    self._write(Waiting(end_ns, since_ns, running, stopped))
+                    self._steer_demand(self._users)
+                self._file.flush()
+                gevent.sleep(TICK_S)
+        finally:  # also if the disk is full
+            on_orphaned()
+
+    def _steer_demand(self, users: Collection[Any]) -> None:
+        sent = self._responses + len(in_flight)
+        if self._demand_flag.exists():
+            if self._demand is None:
+                self._demand = SteadyDemand(sent * NS_PER_S / (now_ns() - self._started_ns), sent)
+            self._demand.keep_up(users, sent)
+        elif self._demand is not None:
+            self._demand.end()
+            self._demand = None
+
+    def _write(self, line: Line) -> None:
+        self._file.write(msgspec.json.encode(line) + b"\n")
+
+
+def _redirect_of(response: Any) -> str:
+    # A client of the locustfile's own can report any object as its response.
+    with suppress(AttributeError, TypeError, ValueError):
+        for step in reversed([*getattr(response, "history", ()), response]):
+            if step.status_code in REDIRECTS:
+                return _without_values(step.headers.get("location", ""))
+    return ""
+
+
+def _without_values(url: str) -> str:
+    """Returns "/cart?error" for "/cart?error=database". A value may be a token."""
+    parts = urlsplit(url)
+    path = parts.path.partition(";")[0]
+    names = {
+        f"{name}=error" if _FAILURE.match(value) else name for name, value in parse_qsl(parts.query)
+    }
+    return f"{path}?{'&'.join(sorted(names))}" if names else path

@@ -1,0 +1,1 @@
+"""Decides when requests are due, and records their results."""

@@ -1,0 +1,1 @@
+"""Sends requests through a driver, and times them."""

@@ -1,0 +1,12 @@
+"""Gives the nodes of a cluster data folders."""
+
+from tests.cluster.nodes import http_client
+
+
+def put_on_disks(cluster, folder):
+    """Start a new cluster, with one data folder per node."""
+    cluster.stop()
+    cluster.client = http_client(timeout_s=20)
+    for node in cluster.nodes.values():
+        node.environment["DATA_DIR"] = str(folder / node.name)
+    cluster.start(*cluster.nodes)
