@@ -71,7 +71,7 @@ def _members(mark: str) -> list[processes.ProcessMark]:
     if psutil.LINUX:
         return [member for member in processes.descendants() if processes.find_own(member)]
     # Elsewhere, only an inherited variable identifies an orphan.
-    members = set()
+    members: set[processes.ProcessMark] = set()
     for process in psutil.process_iter():
         with suppress(psutil.Error, OSError):
             if processes.has_variable(process, MARK_VARIABLE, mark):

@@ -148,6 +148,11 @@ def _names(change: Change) -> tuple[str, ...]:
 def _configuration(change: Change) -> Iterator[Step]:
     policy = change.policy
     names = _names(change)
+    if not policy.is_existing:
+        yield Step(
+            "If Patroni, CloudNativePG or a cloud service manages your servers, configure "
+            "replication there instead."
+        )
     yield Step(
         "As a superuser, run this on every server, and save the statements that it prints. If you "
         "are repeating the change, keep the earlier ones.",
