@@ -251,7 +251,11 @@ def request_table(requests: Sequence[RequestResult]) -> Table:
                 rank=1,
             ),
             Column("failed", [f"{request.errors:,}" for request in shown]),
-            Column("slowest", [seconds(request.slowest_s) for request in shown], rank=1),
+            Column(
+                "slowest",
+                [seconds(request.slowest_s) if request.slowest_s else ABSENT for request in shown],
+                rank=1,
+            ),
         ],
         caption="Errors are timed from the start of the outage.",
     )

@@ -74,6 +74,7 @@ class _Gaps:
         least_ns: the longest run.
         around_run_ns: the longest time between the successes before and after a run.
         most_ns: the longest episode, or time from a fault to the next success.
+        silence: the two consecutive successes that were furthest apart.
         unproven_since_ns: since when the request may be down; None once it has succeeded.
     """
 
@@ -83,6 +84,7 @@ class _Gaps:
     unproven_since_ns: int | None = None
     success_ns: int = 0
     run: _Run | None = None
+    silence: tuple[int, int] = (0, 0)
 
     def suspect(self, since_ns: int) -> None:
         if self.unproven_since_ns is None or since_ns < self.unproven_since_ns:
@@ -98,8 +100,18 @@ class _Gaps:
         )
         self.least_ns = max(self.least_ns, self.run.end_ns - self.run.start_ns)
         self.around_run_ns = max(self.around_run_ns, end_ns - self.success_ns)
+        # Blocked requests are released in any order, so a later one may have ended the run already.
+        before_ns, after_ns = self.silence
+        if 0 <= end_ns - after_ns < HANG_NS:
+            hung_ns = min(until_ns, after_ns) - max(start_ns + usual_ns, before_ns)
+            if hung_ns > HANG_NS:
+                self.least_ns = max(self.least_ns, hung_ns)
+                self.around_run_ns = max(self.around_run_ns, after_ns - before_ns)
 
     def add_success(self, at_ns: int) -> None:
+        before_ns, after_ns = self.silence
+        if at_ns - self.success_ns > after_ns - before_ns:
+            self.silence = (self.success_ns, at_ns)
         if self.run:
             self.around_run_ns = max(self.around_run_ns, at_ns - self.success_ns)
         if self.unproven_since_ns is not None:

@@ -106,7 +106,9 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
             "Add a task that writes.",
         )
     if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
-        yield Caution("`docs/reference/pools.md` has the settings for common pools.", mark="Fixes:")
+        yield Caution(
+            "`docs/reference/pools.md` has settings for pools on PostgreSQL.", mark="Fixes:"
+        )
 
 
 def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:

@@ -70,6 +70,8 @@ def _duration(app: ApplicationResult) -> str:
     most_s = app.downtime_at_most_s
     if most_s == 0:
         return "none"
+    if most_s is not None and not (app.downtime_s or app.errors):
+        return f"none seen (at most {seconds(most_s)})"
     is_one_gap = app.kinds[0].is_frequent and not any(kind.relapses for kind in app.kinds)
     if most_s is None or not app.downtime_s or not is_one_gap:
         return application_sentences.downtime(app)
@@ -84,9 +86,15 @@ def _remaining_trouble(app: ApplicationResult) -> str:
         return "requests still hang" if others else f"{code(first.name)} still hangs"
     worst = max(failing, key=lambda kind: kind.failing_share or 0.0)
     verb = "fail" if worst.errors else "hang"
+    text = f"{share(worst.failing_share)} of {code(worst.name)} {verb}"
     if worst.failing_share == 1:
-        return f"every {code(worst.name)} {verb}s"
-    return f"{share(worst.failing_share)} of {code(worst.name)} {verb}"
+        text = f"every {code(worst.name)} {verb}s"
+    others = [kind for kind in app.kinds_in("failing", "hanging") if kind is not worst]
+    if len(others) == 1:
+        text += f"; {code(others[0].name)} is affected too"
+    elif others:
+        text += f"; {len(others)} other requests are affected too"
+    return text
 
 
 def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) -> Caution:
@@ -95,7 +103,7 @@ def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) 
     if result.outcome == "recovered":
         stranded = f"Requests succeeded again, but {stranded}"
     old_server = "the read-only server"
-    remedy = f"Discard a connection after {engine.read_only_error}."
+    remedy = engine.read_only_remedy
     if result.fault == "dead-host":
         old_server, remedy = "the dead host", f"Set {engine.dead_host_settings}."
     match result.diagnosis:

@@ -159,7 +159,7 @@ class Engine:
         app_variables: the environment variables that tell its own clients where to connect.
             For ``--app``, each gets the value of the variable that it maps to.
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
-        read_only_error: what a client gets for a write to a follower, for a rehearsal's diagnosis.
+        read_only_remedy: a sentence on how a pool leaves a follower, for a rehearsal's diagnosis.
         dead_host_settings: what lets a client notice a dead host, likewise.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
             values (empty if any is permitted); None if the engine's client checks them itself.
@@ -235,7 +235,7 @@ class Engine:
     has_row_locks: bool = False
     app_variables: Mapping[str, str] = field(default_factory=dict)
     has_sql: bool = False
-    read_only_error: str = "a read-only error"
+    read_only_remedy: str = "Discard a connection after a read-only error."
     dead_host_settings: str = "the driver's connect and read timeouts"
     url_parameters: Mapping[str, tuple[str, ...]] | None = None
     priority_settings: frozenset[str] = frozenset()

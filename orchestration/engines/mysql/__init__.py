@@ -97,7 +97,7 @@ MARIADB: Final = MysqlFamily(
         "MYSQL_PWD": "DATABASE_PASSWORD",
     },
     has_sql=True,
-    read_only_error="error 1290",
+    read_only_remedy="Discard a connection after error 1290.",
     manual=Manual(
         too_few=(
             "commits block until `rpl_semi_sync_master_timeout` expires, and then succeed "

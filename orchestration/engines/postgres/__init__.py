@@ -134,7 +134,9 @@ POSTGRES: Final = Postgres(
         "PGDATABASE": "DATABASE_NAME",
     },
     has_sql=True,
-    read_only_error="error 25006",
+    read_only_remedy=(
+        "Discard a connection after error 25006, and set `target_session_attrs=read-write`."
+    ),
     dead_host_settings="`tcp_user_timeout` and keepalives, or the driver's own timeouts",
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
