@@ -32,7 +32,7 @@ def decimals_for(values: Iterable[float | None], digits: int = 3) -> int:
     """Return how many decimals (0 to 3) show the largest value with these significant digits."""
     largest = max((abs(value) for value in values if value is not None), default=0.0)
     if largest <= 0:
-        return 1
+        return 1  # zero has no significant digits, and is shown as 0.0
     return min(3, max(0, digits - 1 - math.floor(math.log10(largest))))
 
 

@@ -141,7 +141,7 @@ def parity(attach_url: str | None, **chosen: Any) -> int:
 
 def _observable_address(address: str, name: str) -> str:
     engine = engine_of(address)
-    if engine is None or not engine.observer:  # not repeated: it may hold a password
+    if engine is None or not engine.observer:  # the error omits the address and its password
         supported = (
             other.display_name for other in registry.all_engines().values() if other.observer
         )

@@ -75,7 +75,7 @@ class SignalGuard:
         """Like `held`, but a second Ctrl-C aborts the block. For steps that may be skipped."""
         self._soft_holds += 1
         try:
-            self._raise_if_due()
+            self._raise_if_due()  # only if a second Ctrl-C has arrived already
             yield
         finally:
             self._soft_holds -= 1

@@ -121,7 +121,7 @@ def _evidence(advice: Advice) -> Table:
         caption = EVIDENCE
         columns += [
             Column(
-                _of_chaos("failovers with\ndata loss", advice),
+                _chaos_heading("failovers with\ndata loss", advice),
                 [*map(_lost, options)],
                 short=[*map(losing_failovers, options)],
             ),
@@ -141,8 +141,8 @@ def _failovers(advice: Advice) -> Table:
     if any(option.outcome for option in options):
         caption = FAILOVERS
         columns += [
-            words(_of_chaos("writes lost", advice), [*map(_writes_lost, options)]),
-            words(_of_chaos("write downtime", advice), [*map(_downtime, options)]),
+            words(_chaos_heading("writes lost", advice), [*map(_writes_lost, options)]),
+            words(_chaos_heading("write downtime", advice), [*map(_downtime, options)]),
         ]
     nouns = {recorded_engine(option.engine).follower_noun for option in options}
     followers = plural(nouns.pop()) if len(nouns) == 1 else "followers"
@@ -173,7 +173,7 @@ def _performance(advice: Advice) -> Table:
     )
 
 
-def _of_chaos(heading: str, advice: Advice) -> str:
+def _chaos_heading(heading: str, advice: Advice) -> str:
     return f"local {heading}" if advice.existing else heading
 
 

@@ -232,9 +232,10 @@ def _describe(run: records.DrillRun, summary: DrillSummary) -> str:
 
 
 def _draw(metrics: dict[str, Metric], footnote: str) -> "Figure":
+    subtitle = "Failed requests are the mean per outage." if "app_errors" in metrics else ""
     with charts.style():
         figure = charts.new_figure(
-            "The worst outage of each drill", "", footnote, charts.MAIN_SIZE_INCHES
+            "The worst outage of each drill", subtitle, footnote, charts.MAIN_SIZE_INCHES
         )
         panels = figure.subplots(len(metrics), gridspec_kw={"hspace": 0.7, "top": 0.8})
         for axes, (name, metric) in zip(panels, metrics.items(), strict=True):
@@ -246,7 +247,7 @@ def _draw(metrics: dict[str, Metric], footnote: str) -> "Figure":
             bars = axes.barh([*RUN_COLOURS], lengths, color=[*RUN_COLOURS.values()])
             axes.bar_label(bars, [_text(name, span) for span in worst], padding=4)
             axes.set_title(LABELS[name].capitalize(), loc="left", fontsize=12, pad=2)
-            axes.set(xlim=(0, 1.4 * max(lengths) or 1), ylim=(1.5, -0.5), xticks=[])
+            axes.set(xlim=(0, (1.4 * max(lengths)) or 1), ylim=(1.5, -0.5), xticks=[])
             axes.grid(visible=False)
             axes.spines["bottom"].set_visible(False)
     return figure

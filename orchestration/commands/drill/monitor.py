@@ -150,9 +150,10 @@ class Monitor:
 
     def watch(self) -> None:
         """Keep writing for ``--duration``, while the user causes the faults."""
-        plan, task = self._plan, "Trigger your failover now; press"
+        plan = self._plan
+        task = "Trigger your failover now; press"
         if plan.is_about_reads:
-            task = f"Reading each from {plan.reader_url}. Press"
+            task = f"Reading each row from {plan.reader_url}. Press"
         elif plan.expect == "no-failover":
             task = "Cause the fault now; press"
             self._run.add(Prompt(self.now_ns()))

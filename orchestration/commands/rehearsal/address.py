@@ -79,13 +79,13 @@ class StableAddress:
         self._call(self._go_silent())
 
     def open_connections(self) -> int:
-        return len(self._call(self._open()))
+        return len(self._call(self._list_open()))
 
     def stranded_connections(self) -> int:
         """Return how many connections clients keep open to a former server."""
         return sum(
             connection.is_silent or connection.server_port != self._server_port
-            for connection in self._call(self._open())
+            for connection in self._call(self._list_open())
         )
 
     def _call(self, work: Coroutine[None, None, T]) -> T:
@@ -165,7 +165,7 @@ class StableAddress:
             missed_before = missed
             await asyncio.sleep(REAP_EVERY_S)
 
-    async def _open(self) -> list[_Connection]:
+    async def _list_open(self) -> list[_Connection]:
         clients = {}
         if self._silent():
             clients = await asyncio.to_thread(silence.clients_of, self.port)

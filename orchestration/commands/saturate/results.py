@@ -449,7 +449,7 @@ def votes_in_words(result: QuorumResult) -> str:
 
 
 def ended_by(point: Point, manifest: Manifest) -> str:
-    """Return the field ``ended_by``, whose values are those of released versions."""
+    """Name the bottleneck that ended a search. Programs read these words, so they cannot change."""
     if point.answer == "generator-bound":
         return "the load generator"
     if point.answer != "missed":

@@ -69,7 +69,7 @@ class Link:
     ) -> None:
         self.chunks = 0
         self.ack_ms = ack_ms
-        self._target = 0
+        self._target = 0  # no port until `point` is called
         self._random = random.Random(seed)  # noqa: S311 - delays, no secrets
         self._shares, self._times_ms = zip(*points, strict=True)
         self._open: list[socket.socket] = []
@@ -115,8 +115,12 @@ class Members:
         return _listen(0, partial(self._connect, member, target))
 
     def cut(self, member: int, *, is_on: bool) -> None:
+        """Begin or end the partition of a member."""
         with self._lock:
-            self._cut_off = self._cut_off | {member} if is_on else self._cut_off - {member}
+            if is_on:
+                self._cut_off = self._cut_off | {member}
+            else:
+                self._cut_off = self._cut_off - {member}
             for connection, ends in self._open.items():
                 if ends & self._cut_off:
                     _close(connection)

@@ -245,7 +245,7 @@ class _WithCurrentInterface(_Adapter):
     _status: ClusterStatus | None = None
 
     def status(self) -> ClusterStatus:
-        """A released class may have a method of this name that means something else."""
+        # Ask the base class, since an old plugin's own `status` may mean something else.
         for base in (ElectingCluster, LocalCluster):
             if isinstance(self._cluster, base):
                 return base.status(self._cluster)

@@ -213,8 +213,8 @@ class KvCluster(BaseCluster):
     def is_whole(self) -> bool:
         """Whether all followers have a channel to the leader, and their acknowledgments count.
 
-        A former leader that is started again leads again if the new one does not answer it in time.
-        So if the leader does not answer, this looks for another one.
+        A restarted former leader takes over if its successor does not answer in time. So if the
+        known leader is unreachable, this method also updates `leader_url`.
         """
         try:
             links = self._control.positions(self.leader_url).links

@@ -35,6 +35,6 @@ def tls_listeners(url: str) -> list[ErrorIsolation]:
     """Return the ``event_listeners`` for a client. Without TLS, requests are spared their cost."""
     options = options_of(url.partition("?")[2])
     has_tls_option = any(name.startswith(("tls", "ssl")) for name in options)
-    if has_tls_option or url.startswith("mongodb+srv://"):
+    if has_tls_option or url.partition("://")[0].endswith("+srv"):  # which implies TLS
         return [ErrorIsolation()]
     return []

@@ -184,6 +184,7 @@ class PostgresDriver(PollableDriver[Login]):
 
 
 def _outcome(connection: Login, operation: Any, receive: Callable[[], PGresult | None]) -> Any:
+    """An error is raised if the connection must be dropped, and returned if it is still usable."""
     try:
         result = receive()
     except psycopg.Error as error:

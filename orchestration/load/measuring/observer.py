@@ -147,7 +147,7 @@ class Observer:
         )
 
     def _watch(self) -> None:
-        second_ns = self._start_ns + NS_PER_S
+        next_tick_ns = self._start_ns + NS_PER_S
         while not self._is_over():
             if now_ns() < self._window_start_ns:
                 self.users_needed = self._count_needed()
@@ -158,8 +158,8 @@ class Observer:
             gevent.sleep(PROBE_NS / NS_PER_S)
             if self._window_start_ns <= due_ns < self._end_ns:
                 self._lag.add(max(now_ns() - due_ns, 0))
-            if now_ns() >= second_ns:
-                second_ns += NS_PER_S
+            if now_ns() >= next_tick_ns:
+                next_tick_ns += NS_PER_S
                 self._end_second()
         self.is_complete = not self.users_missing
         gevent.spawn(self._on_done)

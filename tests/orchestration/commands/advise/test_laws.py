@@ -42,6 +42,14 @@ class Story(NamedTuple):
     is_recovered: bool = True
     cluster_id: str = "7"
 
+    @property
+    def counted(self):
+        """If one server lowers k by itself, its next outage still counts for the higher k."""
+        first, last = self.outages[0], self.outages[-1]
+        if first.ending == "restart" and None not in {first.k, last.k} and last.k < first.k:
+            return [first, last._replace(k=first.k)]
+        return self.outages
+
 
 class Chaos(NamedTuple):
     k: int
@@ -152,7 +160,7 @@ def test_bad_news_is_on_the_first_screen(stories, require):
     lines = " ".join(result.value for result in page.results)
     for index, story in enumerate(stories):
         warnings = " ".join(text for text in map(str, page.warnings) if name_of(index) in text)
-        for outage in story.outages:
+        for outage in story.counted:
             if outage.lost and outage.k == 0 and story.cluster_id:
                 assert re.search(r"At k=0, [^.]*(lost data|data was lost)", lines)
             elif outage.lost:
@@ -167,7 +175,7 @@ def test_bad_news_is_on_the_first_screen(stories, require):
 def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
     losing = {0} | {story.k for story in stories if isinstance(story, Chaos) and story.has_lost}
     drills = [story for story in stories if isinstance(story, Story)]
-    losing |= {outage.k for story in drills for outage in story.outages if outage.lost}
+    losing |= {outage.k for story in drills for outage in story.counted if outage.lost}
     advice = advice_on(stories, require)
     if any(option.k in losing for option in advice.recommended_options):
         decision = decide(advice)
@@ -180,13 +188,13 @@ def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
 def test_downtime_has_an_upper_bound_only_after_finished_failovers(stories):
     for option in advice_on(stories).options:
         figure = option.figure("downtime")
-        at_k = [outage for story in stories for outage in story.outages if outage.k == option.k]
+        at_k = [outage for story in stories for outage in story.counted if outage.k == option.k]
         if figure is None:
             assert not at_k
             continue
         assert figure.interval.least >= max(outage.down_s for outage in at_k) * 1_000
         endings = {outage.ending for outage in at_k}
-        is_open = any(story.outages[-1].k == option.k for story in stories if not story.is_finished)
+        is_open = any(story.counted[-1].k == option.k for story in stories if not story.is_finished)
         if is_open or "split" in endings or "failover" not in endings:
             assert figure.interval.most == math.inf
 
