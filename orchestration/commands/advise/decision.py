@@ -48,6 +48,7 @@ def decide(advice: Advice) -> Decision:
     doubts = {doubt for option in options for doubt in _doubts(option, advice)}
     # Requirements say what the user needs to know. Without them, that includes what k costs.
     has_gaps = bool(doubts & {Status.COST_UNKNOWN, Status.NOT_RESUMED})
+    has_gaps |= any(option.has_lost_after_failover for option in options)
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
@@ -104,6 +105,8 @@ def _recommendation(option: Option, advice: Advice) -> str:
     text = f"{title} (k={option.k}){where}."
     if advice.conditions.requirements or advice.rate_needed:
         text += f" It {_needs(advice)}."
+    if option.has_lost_after_failover:
+        text += " In a drill, it ended at a failover, and the next failover lost data."
     if Status.NOT_RESUMED in _doubts(option, advice):
         text += " First find out why writes did not resume in a drill."
     return text

@@ -21,6 +21,7 @@ from orchestration.commands.advise.requirements import (
     resume_command,
     tested_figure,
 )
+from orchestration.commands.advise.summary import MET
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.runbook import Policy, candidates_of, runbook_of
@@ -77,6 +78,8 @@ def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
 
 
 def _limits(option: Option, advice: Advice) -> Iterator[str]:
+    if option.answer != MET:
+        return  # the warnings have the figures, with the reasons
     for requirement in advice.conditions.requirements:
         if figure := tested_figure(requirement.quantity, option, advice):
             yield f"{code(requirement.text)}: {figure_in_words(requirement.quantity, figure)}."
@@ -135,6 +138,11 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     if not option.k:
         yield "Any failover can lose acknowledged writes."
         return
+    is_promoted_by_owner = (
+        cluster and not cluster.manager and OWN_RULE not in policy.engine.promotes
+    )
+    if is_promoted_by_owner and option.k < option.followers:
+        yield f"A failover must promote the most up-to-date {policy.engine.follower_noun}."
     is_shown = any(seen.is_loss and seen.k == 0 for seen in first.observations)
     if not is_shown and not (cluster and cluster.hides_k):
         yield "Asynchronous replication risks data loss."

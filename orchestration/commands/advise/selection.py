@@ -33,6 +33,7 @@ from orchestration.commands.sweep import results as sweep_results
 from orchestration.engines.interface.identity import Relation
 from orchestration.errors import UsageError
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Run
 from orchestration.text import count
 
@@ -106,7 +107,7 @@ def select(newest_first: Mapping[Path, AnyRun], *, is_named: bool) -> Selection:
 class _Selector:
     def __init__(self, runs: Mapping[Path, AnyRun], *, is_named: bool) -> None:
         self._runs, self._is_named = runs, is_named
-        self._origins = {path: origin_of(run) for path, run in runs.items()}
+        self._origins = _origins_of(runs)
         self._skipped: dict[Path, Obstacle] = {}
 
     def select(self) -> Selection:
@@ -182,9 +183,10 @@ class _Selector:
         }
         if not usable:
             return
-        latest = max(usable.values(), key=lambda run: bool(origin_of(run).url))
-        if origin_of(latest).url:
-            subject.history = self._history_of(origin_of(latest))
+        latest_path = max(usable, key=lambda path: bool(self._origins[path].url))
+        latest = usable[latest_path]
+        if self._origins[latest_path].url:
+            subject.history = self._history_of(self._origins[latest_path])
         alike = [
             run
             for run in usable.values()
@@ -292,6 +294,29 @@ class _Selector:
                     f"skipped, because {literal(obstacle.clause)}. If it applies, pass its folder "
                     "together with those of the other runs."
                 )
+
+
+def _origins_of(newest_first: Mapping[Path, AnyRun]) -> dict[Path, Origin]:
+    """Give the runs of one existing cluster one engine, that of its newest sweep or estimate.
+
+    A sweep of Valkey at a ``redis://`` address is stored as Redis, while a drill asks the server.
+    """
+    origins = {path: origin_of(run) for path, run in newest_first.items()}
+    anchors: list[Origin] = []
+    costs_first = sorted(origins, key=lambda path: not isinstance(newest_first[path], CostRun))
+    for path in costs_first:
+        origin = origins[path]
+        probe = recorded_engine(origin.engine).probe
+        if not origin.url or not probe:
+            continue
+        family = [anchor for anchor in anchors if recorded_engine(anchor.engine).probe == probe]
+        if same := [anchor for anchor in family if not _why_elsewhere(origin, [anchor])]:
+            origins[path] = origin._replace(engine=same[0].engine)
+        elif isinstance(newest_first[path], CostRun):
+            anchors.append(origin)
+        elif family and all(anchor.engine != origin.engine for anchor in family):
+            origins[path] = origin._replace(engine=family[0].engine)  # it may be of that cluster
+    return origins
 
 
 def _why_elsewhere(origin: Origin, history: Sequence[Origin]) -> Obstacle | None:

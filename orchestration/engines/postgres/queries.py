@@ -50,7 +50,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
     """
 
     opening: ClassVar[str] = ""
-    """SQL that each new connection executes first."""
+    """SQL that each new connection executes first, unless it leads through a pooler."""
 
     def apply_quorum(self, wanted: str, standbys: int = 0) -> None:
         """Set `SETTING` on the primary, and return once it is in force for every connected standby.
@@ -161,7 +161,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             connection = self._connections.get(url)
             if connection is None or connection.closed:
                 connection = self._connections[url] = _connect(url, self.secret)
-                if self.opening:
+                if self.opening and _is_direct(connection):
                     connection.execute(self.opening)
             results = connection.execute(query, values or None).results()
             return [
@@ -170,6 +170,12 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         except psycopg.Error as problem:
             self._forget(url)
             raise error_of(url, problem) from problem
+
+
+def _is_direct(connection: psycopg.Connection[Any]) -> bool:
+    """A pooler would hand our session, with its settings, to the user's application."""
+    row = connection.execute("SELECT pg_backend_pid()").fetchone()
+    return bool(row == (connection.info.backend_pid,))
 
 
 def _connect(url: str, secret: str) -> psycopg.Connection[Any]:

@@ -122,13 +122,16 @@ def _after_failover(change: Change) -> str:
     if remaining == policy.k:
         blocking = f"Commits block until the new primary has {count(policy.k, 'standby')}."
         return f"{blocking} {unread}" if change.is_in_force else blocking
-    shortage = f"With {count(policy.followers, 'direct standby')}, too few may remain."
+    shortage = "Too few standbys remain, unless others cascade from the promoted one."
     weaker = f"continue at k={remaining}" if remaining else "continue unprotected"
     if change.is_in_force:
-        return f"{shortage} Commits block or {weaker}, unless you add a standby. {unread}"
+        return (
+            f"{shortage} With too few, commits block or {weaker}; adding one avoids that. {unread}"
+        )
     return (
-        f"{shortage} Commits {weaker} until you repeat the change. To block them instead, give "
-        "every server the primary's setting. To avoid both, add a standby."
+        f"{shortage} Commits {weaker} until your failover procedure repeats the change. With the "
+        "primary's setting on every server, they instead block while standbys are missing, which "
+        "a further standby avoids."
     )
 
 
@@ -180,7 +183,10 @@ def _configuration(change: Change) -> Iterator[Step]:
     else:
         yield Step("Run this on the primary only. No restart is needed.", set_k(policy.k), "sql")
         text = (
-            "Run this on every standby, also on a rebuilt one, so that it can commit if promoted."
+            "Run this on every standby, also on a rebuilt one, so that it can commit if promoted. "
+            "Make your failover procedure run the previous step on the new primary as soon as that "
+            f"has {count(policy.k, 'standby')}, or else the next failover can lose commits. "
+            "A standby from which that many others cascade can have the primary's setting instead."
         )
         yield Step(text, set_k(remaining), "sql")
 

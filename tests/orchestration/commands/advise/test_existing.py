@@ -400,3 +400,14 @@ def test_zone_faults_are_usual_even_if_the_run_ended_before_the_first():
         )
         summary = summarise(chaos)
         assert (summary.most_taken, unusual_options(summary)) == (further + 1, unusual)
+
+
+def test_valkey_at_a_redis_address_is_one_cluster(reports, answer):
+    older, sweep = reports.sweep(manager=""), reports.sweep(manager="")
+    drill = reports.drill(1, lost_s=1, manager="")
+    for name, engine in ((older, "valkey"), (sweep, "redis"), (drill, "valkey")):
+        manifest = reports.root / name / "manifest.json"
+        text = manifest.read_text("utf-8").replace(URL, "redis://db.example")
+        manifest.write_text(text.replace('"postgres"', f'"{engine}"'), "utf-8")
+    code, advice, _, _ = answer()
+    assert (code, advice["runs"], [*advice["existing"]]) == (2, [sweep, drill], ["redis"])

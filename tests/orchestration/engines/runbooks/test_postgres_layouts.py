@@ -7,10 +7,12 @@ from contextlib import closing, contextmanager
 import psycopg
 import pytest
 
+from orchestration.cli.main import run
 from orchestration.engines.base import faults
 from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.probe import PostgresProbe
+from tests.cluster.drill.proxies import PGBOUNCER, running_pgbouncer
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.stock import INSERT, SECRET, blocked, stock_servers
 
@@ -234,3 +236,17 @@ def test_backup_through_sql_is_refused_while_it_runs(servers):
         assert "a backup is running" in session.why_unsafe(0)
         backup.execute("SELECT pg_backup_stop(false)")
         assert session.why_unsafe(0) == ""
+
+
+def test_refused_sweep_leaves_no_setting_in_a_pooler(servers, require_program, monkeypatch, capsys):
+    require_program(*PGBOUNCER)
+    monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+    with running_pgbouncer(servers.port(0), "app", SECRET, default_pool_size=1) as pooler:
+        url = f"postgresql://app@127.0.0.1:{pooler.port}/postgres"
+        assert run(["sweep", "--attach", url, "--dry-run"]) == 2
+        assert "pooler" in capsys.readouterr().err
+        with psycopg.connect(url, password=SECRET) as application:
+            settings = (
+                "SELECT current_setting('synchronous_commit'), current_setting('lock_timeout')"
+            )
+            assert application.execute(settings).fetchone() == ("on", "0")
