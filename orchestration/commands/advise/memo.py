@@ -116,7 +116,7 @@ def _added_latency(measured: Option, advice: Advice) -> str:
         text = f"{code(shortened(request))} {amount} on average"
     if total_ms:
         text += f" ({ms(total_ms)} in total)"
-    text += " in the sweep"
+    text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
     difference = measured.latency.cost_ms
     if difference and difference.against > 0:
         text += f" compared with k={difference.against}"

@@ -29,7 +29,10 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
     for run in runs:
         name = literal(run.run)
         if failed := [result.fault for result in run.faults if result.has_failed]:
-            yield f"{name}: The application did not recover from {series(failed)}."
+            yield (
+                f"{name}: The application did not recover from {series(failed)}. That run's report "
+                "has the likely cause."
+            )
         if lost := sum(result.lost for result in run.faults):
             yield f"{name} lost {count(lost, 'acknowledged write')} at k={run.k}."
 

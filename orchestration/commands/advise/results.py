@@ -149,6 +149,8 @@ class _Advisor:
             manifest = subject.sweep.manifest
             advice.settings[engine] = [*manifest.cluster.assignments]
             advice.requests[engine] = self._request
+            if manifest.cluster.has_delays:
+                advice.simulated.append(engine)
             if manifest.follower_names:
                 advice.follower_names[engine] = manifest.follower_names
             if manifest.left_out_names:

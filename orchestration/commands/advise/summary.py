@@ -198,6 +198,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     workloads: dict[str, OwnWorkload] = {}
     existing: dict[str, ExistingCluster] = {}
     rehearsed: dict[str, list[RehearsedFault]] = {}
+    simulated: list[str] = []
     requests: dict[str, str] = {}
     provisional: dict[str, int] = {}
     skipped_losses: dict[str, list[str]] = {}

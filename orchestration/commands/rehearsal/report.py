@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -125,6 +126,12 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
         log = records.folder_of(Path(), fault.fault) / APP_LOG
         engine = find(run.manifest.clusters[0].engine)
         yield sentences.diagnosis(fault, fault.connections, engine, log.as_posix())
+    if fault.fault == "no-quorum" and fault.reads == "unknown":
+        yield Caution(
+            "Too few GET or HEAD requests were seen to tell whether reads stopped.",
+            "The report has the downtime of every other request.",
+            mark,
+        )
     if fault.drill and fault.outcome == "inconclusive":
         yield Caution(f"There is no result, because {series(fault.drill.doubts)}.", mark=mark)
 
@@ -150,7 +157,8 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iter
                 draw=partial(charts.draw_timeline, drill_run, fault.drill, footnote, title),
             )
         if fault.application:
-            yield drill_report.request_table(fault.application.kinds)
+            table = drill_report.request_table(fault.application.kinds)
+            yield replace(table, heading=f"Requests during {fault.fault}")
 
 
 def _settings(run: RehearsalRun) -> ClusterInfo:

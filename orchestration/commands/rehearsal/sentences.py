@@ -89,6 +89,8 @@ def _remaining_trouble(app: ApplicationResult) -> str:
     text = f"{share(worst.failing_share)} of {code(worst.name)} {verb}"
     if worst.failing_share == 1:
         text = f"every {code(worst.name)} {verb}s"
+    elif worst.downtime_at_least_s:
+        text += f" after {seconds(worst.downtime_at_least_s)} without a success"
     others = [kind for kind in app.kinds_in("failing", "hanging") if kind is not worst]
     if len(others) == 1:
         text += f"; {code(others[0].name)} is affected too"
