@@ -46,4 +46,4 @@ def measured_risk(faults: Sequence[RehearsedFault]) -> Iterator[str]:
         if result.reads == "stopped":
             yield f"{when}, reads stopped after {seconds(result.reads_stopped_after_s or 0.0)}."
         elif result.reads == "continued":
-            yield f"{when}, reads continued."
+            yield f"{when}, however, reads continued."

@@ -44,7 +44,7 @@ from orchestration.findings.wording import piloted_options, request_noun, worklo
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
-from orchestration.runs.records import Run, RunHeader
+from orchestration.runs.records import Manifest, Run, RunHeader
 from orchestration.text import exact, series
 
 
@@ -146,15 +146,18 @@ class _Advisor:
                 own = OwnWorkload(workload(run.manifest), request_noun(run.manifest))
                 advice.workloads[engine] = own
         if subject.sweep:
-            manifest = subject.sweep.manifest
-            advice.settings[engine] = [*manifest.cluster.assignments]
-            advice.requests[engine] = self._request
-            if manifest.cluster.has_delays:
-                advice.simulated.append(engine)
-            if manifest.follower_names:
-                advice.follower_names[engine] = manifest.follower_names
-            if manifest.left_out_names:
-                advice.left_out_names[engine] = manifest.left_out_names
+            self._describe_sweep(subject.sweep.manifest)
+
+    def _describe_sweep(self, manifest: Manifest) -> None:
+        advice, engine = self._advice, self._subject.engine
+        advice.settings[engine] = [*manifest.cluster.assignments]
+        advice.requests[engine] = self._request
+        if manifest.cluster.has_delays:
+            advice.simulated.append(engine)
+        if manifest.follower_names:
+            advice.follower_names[engine] = manifest.follower_names
+        if manifest.left_out_names:
+            advice.left_out_names[engine] = manifest.left_out_names
 
     def _quorums(self) -> list[int]:
         quorums = {*self._latencies, *self._waits, *self._rates, *self._chaos}

@@ -135,9 +135,10 @@ POSTGRES: Final = Postgres(
     },
     has_sql=True,
     read_only_remedy=(
-        "Discard a connection after error 25006. With libpq, also set `target_session_attrs=read-write`."
+        "Discard a connection after error 25006. With libpq, also set "
+        "`target_session_attrs=read-write`."
     ),
-    dead_host_settings="libpq's `tcp_user_timeout` and keepalives, or another driver's own timeouts",
+    dead_host_settings="libpq's `tcp_user_timeout` and keepalives, or another driver's timeouts",
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
         too_few="commits block, unless a manager such as Patroni lowers k",
