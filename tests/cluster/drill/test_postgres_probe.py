@@ -12,6 +12,7 @@ from contextlib import ExitStack, closing, contextmanager
 from urllib.parse import urlsplit
 
 import pytest
+from msgspec.structs import replace
 
 from orchestration.config.target import parse_probe_address
 from orchestration.engines.interface.probe import (
@@ -124,13 +125,13 @@ def test_role_without_privileges_learns_the_cluster_and_its_quorum(servers):
     with closing(connect(url_of(servers.primary))) as session:
         session._query("SET ROLE pg_signal_backend")  # it may read no more than any role
         wait_for(lambda: session.describe().revealed.followers, "a standby")
-        asynchronous = session.describe().revealed
+        asynchronous = replace(session.describe().revealed, settings={})
         assert asynchronous == Revealed(cluster_id=identifier, quorum=0, followers=1)
         servers.apply_quorum("ANY 1 (*)")
         try:
             wait_for(lambda: session.describe().revealed.quorum == 1, "the new setting")
             session._query("SET synchronous_commit = local")
-            assert session.describe().revealed == asynchronous
+            assert replace(session.describe().revealed, settings={}) == asynchronous
         finally:
             servers.set_quorum(0)
 

@@ -104,7 +104,8 @@ def test_drill_without_an_outage_is_inconclusive_and_other_commands_know_it(stor
     assert quorumeter("report", folder, "--json")[:2] == result[:2]
     assert quorumeter("drill", "--resume", folder, "--json")[:2] == result[:2]
     assert "writes alone cannot be checked" in quorumeter("check", folder / "history.jsonl").err
-    for command in (["advise"], ["sweep", "--resume"], ["chaos", "--resume"]):
+    assert quorumeter("advise", folder).code == 2
+    for command in (["sweep", "--resume"], ["chaos", "--resume"]):
         refused = quorumeter(*command, folder)
         assert (refused.code, "drill" in refused.err.replace(str(folder), "")) == (64, True), (
             refused
