@@ -7,7 +7,7 @@ from typing import NamedTuple
 from orchestration.commands.advise.cost import is_cost_known
 from orchestration.commands.advise.evidence import Ending
 from orchestration.commands.advise.policy import policy_of, setting_name
-from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN, Advice, Option
+from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
 from orchestration.engines.interface.runbook import replication_of, runbook_of
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
@@ -43,8 +43,8 @@ def decide(advice: Advice) -> Decision:
     options = advice.recommended_options
     if not options:
         if advice.is_open:
-            return Decision(Status.INCONCLUSIVE, _open_question(advice), ExitCode.UNKNOWN)
-        return Decision(Status.NONE_QUALIFIES, f"No k {_needs(advice)}.", ExitCode.BREACHED)
+            return Decision(Status.INCONCLUSIVE, _why_none(advice), ExitCode.UNKNOWN)
+        return Decision(Status.NONE_QUALIFIES, _why_none(advice), ExitCode.BREACHED)
     doubts = {doubt for option in options for doubt in _doubts(option, advice)}
     # Requirements say what the user needs to know. Without them, that includes what k costs.
     has_gaps = bool(doubts & {Status.COST_UNKNOWN, Status.NOT_RESUMED})
@@ -112,15 +112,15 @@ def _recommendation(option: Option, advice: Advice) -> str:
     return text
 
 
-def _open_question(advice: Advice) -> str:
+def _why_none(advice: Advice) -> str:
     if not advice.options:
         return "These drills give no basis for recommending a change of the write quorum."
     losing = [setting_name(option, advice) for option in advice.refuted_options]
-    if losing and not any(
-        option.k and option.is_tested and option.answer == UNKNOWN for option in advice.options
-    ):
-        return f"A drill lost data despite {series(losing)}. No tested k {_needs(advice)}."
-    return f"It is not known yet whether any k {_needs(advice)}."
+    if losing and not advice.conditions.requirements:
+        return f"No k is recommended, because a drill lost data despite {series(losing)}."
+    if advice.is_open:
+        return f"It is not known yet whether any k {_needs(advice)}."
+    return f"No k {_needs(advice)}."
 
 
 def _needs(advice: Advice) -> str:

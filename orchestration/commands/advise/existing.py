@@ -135,6 +135,11 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
             if drill.doubts:
                 yield f"{name} is inconclusive, because {literal(series(drill.doubts))}."
         yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(summary))
+        if summary.skipped_hosts:
+            yield (
+                "A drill that skips a host gives only a lower bound on the downtime. "
+                "`docs/reference/drills.md` has the URL options that let an application skip it."
+            )
 
 
 def quorum_in_words(k: int | None) -> str:

@@ -179,8 +179,8 @@ def _crash_risks(policy: Policy) -> Iterator[str]:
             yield "Sentinel prefers a lower `replica-priority` even if that replica lags."
     if not parameters(policy):
         yield (
-            "A primary without an append-only file must not restart automatically, because the "
-            "replicas then copy its outdated data."
+            "A primary without `appendonly yes` and `appendfsync always` must not restart "
+            "automatically, because the replicas then copy its possibly outdated data."
         )
 
 
