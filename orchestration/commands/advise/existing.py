@@ -114,32 +114,36 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
     if subject.drills and subject.cost and not origin_of(subject.cost).url:
         yield "The cost was measured on a local cluster, not on that of the drills."
     for drill in subject.drills:
-        summary = drill.summary
-        name = literal(drill.summary.run)
-        for seen in observing.of_drill(drill):
-            if seen.is_loss and seen.known_k != 0:
-                lost = count(round(seen.least), "acknowledged write")
-                yield f"{name} lost {lost} at {quorum_in_words(seen.known_k)}."
-        for k in dict.fromkeys(outage.k for outage in drill.outages):
-            if unprotected := drill.lost_after_leaving(k):
-                lost = count(unprotected, "acknowledged write")
-                yield f"{name} lost {lost} after k={k} had ended in an earlier failover."
-        if summary.outages and not (last := drill.outages[-1]).is_over:
-            yield (
-                f"{name}: Writes had not resumed after {seconds(last.downtime_s)} at "
-                f"{quorum_in_words(last.k)}."
-            )
-        else:
-            if summary.application and not summary.application.is_recovered:
-                yield f"{name}: {application_sentences.headline(summary.application, summary)}"
-            if drill.doubts:
-                yield f"{name} is inconclusive, because {literal(series(drill.doubts))}."
-        yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(summary))
-        if summary.skipped_hosts:
-            yield (
-                "A drill that skips a host gives only a lower bound on the downtime. "
-                "`docs/reference/drills.md` has the URL options that let an application skip it."
-            )
+        yield from _bad_news(drill)
+
+
+def _bad_news(drill: Drill) -> Iterator[str]:
+    summary = drill.summary
+    name = literal(drill.summary.run)
+    for seen in observing.of_drill(drill):
+        if seen.is_loss and seen.known_k != 0:
+            lost = count(round(seen.least), "acknowledged write")
+            yield f"{name} lost {lost} at {quorum_in_words(seen.known_k)}."
+    for k in dict.fromkeys(outage.k for outage in drill.outages):
+        if unprotected := drill.lost_after_leaving(k):
+            lost = count(unprotected, "acknowledged write")
+            yield f"{name} lost {lost} after k={k} had ended in an earlier failover."
+    if summary.outages and not (last := drill.outages[-1]).is_over:
+        yield (
+            f"{name}: Writes had not resumed after {seconds(last.downtime_s)} at "
+            f"{quorum_in_words(last.k)}."
+        )
+    else:
+        if summary.application and not summary.application.is_recovered:
+            yield f"{name}: {application_sentences.headline(summary.application, summary)}"
+        if drill.doubts:
+            yield f"{name} is inconclusive, because {literal(series(drill.doubts))}."
+    yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(summary))
+    if summary.skipped_hosts:
+        yield (
+            "A drill that skips a host gives only a lower bound on the downtime. "
+            "`docs/reference/drills.md` has the URL options that let an application skip it."
+        )
 
 
 def quorum_in_words(k: int | None) -> str:

@@ -132,7 +132,8 @@ open(sys.argv[4], "a").write(os.environ["QUORUMETER_K"])
 
 def test_users_command_sets_k_only_where_it_is_a_server_setting(theirs, tmp_path, monkeypatch):
     name, url, calls = theirs.engine.name, theirs.leader_url, tmp_path / "calls"
-    monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+    if theirs.engine.has_password:
+        monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
     command = shell.join([sys.executable, "-c", SET_QUORUM, name, url, SECRET, calls])
     request = ClusterRequest(engine=name, attach_url=url, quorum_command=command)
     if name not in {"postgres", "mariadb", "mysql"}:
