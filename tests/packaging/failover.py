@@ -29,8 +29,11 @@ def mariadb_to_drill(folder):
             export MYSQL_PWD=$QUORUMETER_PASSWORD
             sql() {{ mariadb --no-defaults -N -h 127.0.0.1 -u quorumeter -P "$1" -e "$2"; }}
             last=$(sql {primary.port} "SET GLOBAL read_only = ON; SELECT @@gtid_binlog_pos")
-            sql {replica.port} "DO MASTER_GTID_WAIT('$last'); STOP SLAVE; SET GLOBAL read_only = 0"
+            sql {replica.port} "DO MASTER_GTID_WAIT('$last'); STOP SLAVE"
             sql {primary.port} SHUTDOWN
+            # A login that skipped a read-only host would leave the downtime without an upper bound.
+            while sql {primary.port} "DO 0" 2>/dev/null; do :; done
+            sql {replica.port} "SET GLOBAL read_only = 0"
         """)
         yield {
             "URL": f"mariadb://app@127.0.0.1:{primary.port},127.0.0.1:{replica.port}/shop",
