@@ -28,6 +28,7 @@ TRIAL_COUNTS: Final = (5, 20)
 # The number of requests varies between trials.
 SAMPLES_MARGIN: Final = 1.1
 TOO_NEAR: Final = "that is too near the limit to decide on this machine"
+TOO_NOISY: Final = "more trials are unlikely to help, so this machine cannot measure it"
 LINK_OPTIONS: Final = ("--scenario", "--delay", "--delay-model")
 
 
@@ -71,7 +72,7 @@ class NextRuns(NamedTuple):
         if run is None:
             return "not measured; run `quorumeter sweep`"
         if latency is None:
-            return f"not measured; {self._repeat_sweep('with this k', self._select(self.quorums))}"
+            return f"not measured; {self.for_missing_k(run)}"
         if latency.status == "invalid":
             return f"not measured, because {literal(latency.reason)}"
         shown_ms = latency.operations.get(self.request, latency).shown_ms
@@ -90,18 +91,27 @@ class NextRuns(NamedTuple):
             longer["--trials"] = TRIAL_COUNTS[0]
         return f"too few samples; {self._repeat_sweep('with longer trials', longer)}"
 
-    def for_narrower_interval(self, latency: Configuration) -> str:
+    def for_missing_k(self, sweep: Run) -> str:
+        """The cost of one k can depend on others, so only a sweep of all is sure to be enough."""
+        engine = engine_of(sweep.manifest)
+        quorums: Sequence[int] = engine.quorums(sweep.manifest.followers, [self.ack])
+        if engine.axis == "size":
+            quorums = self.quorums
+        return self._repeat_sweep("with every k", self._select(quorums))
+
+    def for_narrower_interval(self, latency: Configuration, *, otherwise: str = TOO_NEAR) -> str:
         if more := [trials for trials in TRIAL_COUNTS if trials > latency.trials]:
             return self._repeat_sweep("with more trials", {"--trials": more[0]})
-        return TOO_NEAR
+        return otherwise
 
     def for_rate(self, k: int, rate_per_s: float) -> str:
         """A search that starts at a rate tests exactly that rate, and so decides it."""
         start = {"--start": rate_per_s}
+        quorums = sorted({*self.quorums, k})
         if (search := self.subject.search) is None:
             custom = self.sweep.manifest.custom if self.sweep else None
             workload = workload_options(custom) if custom else {}
-            return self._run("saturate", self.quorums, {**workload, **start})
+            return self._run("saturate", quorums, {**workload, **start})
         run = search.run
         summary = summarise(search)
         result = next((result for result in summary.results if result.k == k), None)
@@ -113,7 +123,7 @@ class NextRuns(NamedTuple):
         if result and rate_per_s == rates.first_rate_per_s:
             return TOO_NEAR
         command = repeatable(run.manifest.command, "saturate")
-        changes = self._select(self.quorums) | start
+        changes = self._select(quorums) | start
         return repeat("Repeat the search from this rate", command, changes).as_clause()
 
     def _repeat_sweep(self, how: str, changes: Mapping[str, object]) -> str:

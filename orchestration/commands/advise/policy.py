@@ -43,13 +43,17 @@ def policy_of(option: Option, advice: Advice) -> Policy:
     )
 
 
-def option_with_same_cost(option: Option, advice: Advice) -> Option | None:
-    """Return the measured option that takes as long as the configuration of this one.
+def k_with_same_cost(option: Option, advice: Advice) -> int:
+    """Return the k of a sweep that takes as long as the configuration of this option.
 
     To wait for k followers in other zones takes as long as to wait for those k and all nearer ones.
     """
     policy = policy_of(option, advice)
-    k = option.k + policy.followers - policy.candidates
+    return option.k + policy.followers - policy.candidates
+
+
+def option_with_same_cost(option: Option, advice: Advice) -> Option | None:
+    k = k_with_same_cost(option, advice)
     return next((other for other in advice.options_of(option.engine) if other.k == k), None)
 
 

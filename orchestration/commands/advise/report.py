@@ -142,7 +142,8 @@ def _drill_command(advice: Advice) -> str | None:
         if option and not option.is_drilled and can_help:
             return cluster.drill_command
     for option in advice.recommended_options:
-        if option.answer == MET and not option.is_tested and recorded_engine(option.engine).probe:
+        relies_on_guarantees = option.k > 0 and option.answer == MET and not option.is_tested
+        if relies_on_guarantees and recorded_engine(option.engine).probe:
             return ANY_DRILL
     return None
 

@@ -24,7 +24,12 @@ from orchestration.commands.advise.evidence import (
     Source,
 )
 from orchestration.commands.advise.next_command import NextRuns
-from orchestration.commands.advise.policy import leaving_zone, option_with_same_cost, policy_of
+from orchestration.commands.advise.policy import (
+    k_with_same_cost,
+    leaving_zone,
+    option_with_same_cost,
+    policy_of,
+)
 from orchestration.commands.advise.summary import (
     MET,
     MISSED,
@@ -253,7 +258,8 @@ class _Checker:
     @property
     def _measured(self) -> Option:
         """The option whose latency and throughput apply."""
-        unmeasured = replace(self._option, latency=None, sustained=None)
+        k = k_with_same_cost(self._option, self._advice)
+        unmeasured = replace(self._option, k=k, latency=None, sustained=None)
         return option_with_same_cost(self._option, self._advice) or unmeasured
 
     def _describe(self, quantity: str, figure: Figure) -> str:

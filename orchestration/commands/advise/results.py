@@ -9,7 +9,7 @@ from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.commands.advise import existing, observing, rehearsals
-from orchestration.commands.advise.cost import slowest_request
+from orchestration.commands.advise.cost import NOISY, main_cost, slowest_request
 from orchestration.commands.advise.evidence import LOSS_EVENTS, figure_of
 from orchestration.commands.advise.joining import (
     acks_of,
@@ -20,8 +20,8 @@ from orchestration.commands.advise.joining import (
     unusual_options,
     workload_difference,
 )
-from orchestration.commands.advise.next_command import NextRuns, option_to_drill
-from orchestration.commands.advise.policy import policy_of
+from orchestration.commands.advise.next_command import TOO_NOISY, NextRuns, option_to_drill
+from orchestration.commands.advise.policy import k_with_same_cost, policy_of
 from orchestration.commands.advise.requirements import check_requirements, has_only_stale_reads
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.stored import origin_of
@@ -36,6 +36,7 @@ from orchestration.commands.advise.summary import (
 )
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
+from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, configurations_of
@@ -109,6 +110,30 @@ class _Advisor:
                 url = runbook_of(policy_of(option, advice)).drill_url or url
             command = existing.drill_command(subject, url)
             advice.existing[engine] = replace(self._cluster, drill_command=command)
+        advice.warnings.extend(self._cost_remedies(next_runs))
+
+    def _cost_remedies(self, next_runs: NextRuns) -> list[str]:
+        """Return which sweep would give a cost that is missing or noisy."""
+        sweep = self._subject.sweep
+        if sweep and not self._cluster and self._lacks_k_for_cost():
+            swept = format_quorums(self._latencies)
+            return [f"The sweep has only k={swept}; {next_runs.for_missing_k(sweep)}."]
+        for option in self._advice.options_of(self._subject.engine):
+            if option.latency and main_cost(option, self._advice).mark == NOISY:
+                remedy = next_runs.for_narrower_interval(option.latency, otherwise=TOO_NOISY)
+                return [f"The cost of k={option.k} is unclear; {remedy}."]
+        return []
+
+    def _lacks_k_for_cost(self) -> bool:
+        """Whether the sweep left out a k that is needed to say what a quorum costs."""
+        advice, engine = self._advice, recorded_engine(self._subject.engine)
+        unswept = {*engine.quorums(self._followers, [self._ack])} - {*self._latencies}
+        if engine.axis == "size" or not unswept:
+            return False
+        for option in advice.recommended_options:
+            if option.engine == engine.name and option.k:
+                return len(self._latencies) == 1 or k_with_same_cost(option, advice) in unswept
+        return self._quorums() == [0]
 
     def _describe_runs(self) -> None:
         subject, advice = self._subject, self._advice

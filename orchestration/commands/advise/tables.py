@@ -59,7 +59,7 @@ TONES: Final[dict[str, Tone]] = {
 }
 NOT_TESTED = "not tested"
 MARKS: Final = {
-    NOISY: Caution("The trials are too noisy to tell.", "Sweep with more or longer trials.", NOISY),
+    NOISY: Caution("The trials are too noisy to tell.", mark=NOISY),
     DISTORTED: Caution(
         "The sweep was distorted.", "Its report says how, and what to do.", DISTORTED
     ),

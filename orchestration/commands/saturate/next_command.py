@@ -30,7 +30,7 @@ def suggest(run: Run, results: Sequence[QuorumResult]) -> Suggestion:
         return Suggestion()
     cores = causes.usable_cores(run.manifest.machine)
     idle_cores = [
-        int(cores - max(causes.cores_used(row), cores * (row.machine.busy or 0.0)))
+        round(cores - max(causes.cores_used(row), cores * (row.machine.busy or 0.0)))
         for row in run.rows
         if (row.k, row.rate) in lagging and row.processes == 1 and causes.is_generator_busy(row)
     ]

@@ -720,7 +720,7 @@ def warnings_of(tmp_path, of_sweep, of_chaos):
     """The warnings for a sweep and a chaos run whose clusters are POSTGRES with these changes."""
     spec = replace(losses(1, **POSTGRES).cluster, **of_sweep)
     manifest = {"run": "first", "clusters": msgspec.to_builtins([spec])}
-    latencies = read_run(write_run(tmp_path, sweep(range(2), n=2), **manifest))
+    latencies = read_run(write_run(tmp_path, sweep(range(3), n=2), **manifest))
     faults = run_of([lost_leader()])
     faults.manifest.run = "second"
     faults.manifest.plan = changed_plan(faults.manifest.plan, **POSTGRES | of_chaos)

@@ -49,13 +49,23 @@ class Memo:
 
 
 def advice_for(
-    engine, *, k=1, followers=2, ack="fsync", names=(), zones="", settings=(), left_out=()
+    engine,
+    *,
+    k=1,
+    followers=2,
+    ack="fsync",
+    names=(),
+    zones="",
+    settings=(),
+    left_out=(),
+    quorums=(),
+    require="",
 ):
     """Advice from simulated runs in which 60 failovers lost nothing at k and above."""
     links = tuple(
         Link(((0.0, float(at)), (1.0, 2.0 * at)), zone=zone) for at, zone in enumerate(zones, 1)
     )
-    quorums = tuple(range(followers + 1))
+    quorums = quorums or tuple(range(followers + 1))
     with tempfile.TemporaryDirectory() as folder:
         manifest = {
             "engine": engine,
@@ -81,7 +91,9 @@ def advice_for(
         delay_model=None,
     )
     faults.manifest.command = ["quorumeter", "chaos", f"--engine={engine}", f"--ack={ack}"]
-    requirements = parse(f"further_losses>={k - 1}", "--require") if k > 1 else ()
+    if k > 1:
+        require = f"further_losses>={k - 1}"
+    requirements = parse(require, "--require") if require else ()
     conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=requirements)
     return advise([measured], [summarise(faults)], conditions)
 

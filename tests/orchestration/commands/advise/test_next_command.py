@@ -1,0 +1,47 @@
+"""A run that `advise` suggests measures the k that is missing."""
+
+import pytest
+
+from orchestration.commands.advise.report import document
+from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.summary import Conditions
+from tests.orchestration.commands.advise.joined import advise
+from tests.orchestration.commands.advise.local_runs import KNOWN, measured
+from tests.orchestration.engines.runbooks.memos import advice_for, memo_of
+
+EVERY_K = "`quorumeter sweep --engine postgres --ack fsync --k 0-3`"
+
+
+def advice_on(quorums, require=""):
+    """One standby is in the primary's zone, so k=1 among the others costs as much as k=2."""
+    return advice_for("postgres", followers=3, zones="abc", quorums=quorums, require=require)
+
+
+def test_latency_requirement_leads_to_a_sweep_of_the_k_with_the_same_cost():
+    (why,) = advice_on((0, 1), "mean<1s").options[1].why
+    assert EVERY_K in why
+    assert advice_on((0, 1, 2, 3), "mean<1s").options[1].why == []
+
+
+def test_rate_requirement_leads_to_a_search_of_the_k_with_the_same_cost():
+    (why,) = advice_on((0, 1), "rate>=100/s").options[1].why
+    assert "`quorumeter saturate " in why
+    assert " --k 0-2 " in why
+
+
+@pytest.mark.parametrize("quorums", [(0,), (2,), (0, 1)], ids=str)
+def test_sweep_that_gives_no_cost_leads_to_a_sweep_of_every_k(quorums):
+    assert EVERY_K in memo_of(advice_on(quorums)).answer
+
+
+def test_sweep_that_gives_the_cost_is_enough():
+    assert "quorumeter sweep" not in memo_of(advice_on((0, 1, 2))).answer
+
+
+@pytest.mark.parametrize(
+    ("require", "has_drill"), [("mean<1s", False), ("further_losses>=1", True)]
+)
+def test_drill_is_suggested_only_for_a_k_with_a_guarantee(require, has_drill):
+    conditions = Conditions(**KNOWN | {"requirements": parse(require, "--require")})
+    page = document(advise([measured()], [], conditions), "")
+    assert bool(page.next_command) is has_drill
