@@ -72,8 +72,8 @@ def to_words(options: Mapping[str, object]) -> list[str]:
 def with_options(words: Sequence[str], changes: Mapping[str, object]) -> list[str]:
     """Return a command with other values of some options; None removes an option."""
     dropped = {position for positions, _ in _uses(words, changes) for position in positions}
-    kept = [word for position, word in enumerate(words) if position not in dropped]
-    return kept + to_words(changes)
+    kept_words = [word for position, word in enumerate(words) if position not in dropped]
+    return kept_words + to_words(changes)
 
 
 def value_of(words: Sequence[str], name: str) -> str:

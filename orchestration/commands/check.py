@@ -85,9 +85,9 @@ def _search_advice(judgment: Judgment) -> str:
     findings = judgment.findings
     if judgment.verdict is not Verdict.UNKNOWN or not isinstance(findings, RegisterFindings):
         return ""
-    more = min(10 * findings.steps, limits.SEARCH_STEPS.high)
-    can_help = findings.undecided and more > findings.steps
-    return f" To search longer, pass --steps {more}." if can_help else ""
+    more_steps = min(10 * findings.steps, limits.SEARCH_STEPS.high)
+    can_help = findings.undecided and more_steps > findings.steps
+    return f" To search longer, pass --steps {more_steps}." if can_help else ""
 
 
 def _draw(

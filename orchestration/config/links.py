@@ -43,7 +43,9 @@ def parse_links(text: str, name: str, beside: Path | None = None) -> tuple[Link,
     Raises:
         UsageError: A link is neither a range nor a usable file, or there are too many.
     """
-    has_file_with_comma = any(_file(rest, beside) for rest in (text, text.partition("=")[2]))
+    has_file_with_comma = any(
+        _file(candidate, beside) for candidate in (text, text.partition("=")[2])
+    )
     parts = [text] if has_file_with_comma else [part.strip() for part in text.split(",")]
     if len(parts) > 1 and _THOUSANDS.search(text):
         raise bad_value(

@@ -207,8 +207,8 @@ class Reader:
 
     def take(self, pattern: re.Pattern[str], expected: str) -> str:
         """The next token; ``expected`` describes it for the error."""
-        rest = self._text[self._rest_start :]
-        self._token_start = self._rest_start + len(rest) - len(rest.lstrip())
+        remaining_text = self._text[self._rest_start :]
+        self._token_start = self._rest_start + len(remaining_text) - len(remaining_text.lstrip())
         match = pattern.match(self._text, self._token_start)
         if match is None:
             raise self.wrong(expected)
@@ -235,8 +235,12 @@ class Reader:
 
     def wrong(self, expected: str) -> UsageError:
         """The error for the last token."""
-        rest = self._text[self._token_start :].rstrip()
-        place = f"character {self._token_start + 1} ({rest!r})" if rest else "the end"
+        remaining_text = self._text[self._token_start :].rstrip()
+        place = (
+            f"character {self._token_start + 1} ({remaining_text!r})"
+            if remaining_text
+            else "the end"
+        )
         return self.error(f"at {place}, expected {expected}")
 
     def error(self, problem: str) -> UsageError:

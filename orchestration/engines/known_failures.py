@@ -131,17 +131,17 @@ def cancelled_wait(context: ClusterContext) -> Observation:
             cancel.start()
             status = writer.execute(INSERT, (KEY, VALUE)).statusmessage
             cancel.join()
-        seen = cluster.contents(old.url).get(KEY)
+        stored_value = cluster.contents(old.url).get(KEY)
         faults.begin("crash", cluster, old)
         new = cluster.promote("most-received").leader_url
         left = cluster.contents(new).get(KEY)
     return Observation(
-        (status, seen, left) == ("INSERT 0 1", VALUE, None),
+        (status, stored_value, left) == ("INSERT 0 1", VALUE, None),
         [
             "The primary is partitioned from its standby, so a commit waits.",
             f"The client cancels the wait after {WAIT_MS} ms.",
             f"The server returns {status!r} with the warning {' '.join(warnings)!r}.",
-            f"Another session finds that the primary {_has(seen)}.",
+            f"Another session finds that the primary {_has(stored_value)}.",
             f"The primary crashes, and the standby is promoted. It {_has(left)}.",
         ],
     )

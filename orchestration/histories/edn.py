@@ -80,11 +80,11 @@ def _values(data: bytes) -> Iterator[Any]:
 def _to_json(text: str) -> bytes:
     """A JSON list of 0 and all values in a text."""
     translate = _Translations().__getitem__
-    pieces, at, size = [b"[0"], 0, _PIECE
-    while at < len(text):
-        end = text.find("\n", at + size) + 1 or len(text)
+    pieces, offset, size = [b"[0"], 0, _PIECE
+    while offset < len(text):
+        end = text.find("\n", offset + size) + 1 or len(text)
         # With a blank at both ends, each number and string stands between two other tokens.
-        tokens = _TOKEN.split(f" {text[at:end]} ")
+        tokens = _TOKEN.split(f" {text[offset:end]} ")
         if tokens[-3][0] == '"' and end < len(text):
             size *= 2  # the piece ends within a string
             continue
@@ -92,7 +92,7 @@ def _to_json(text: str) -> bytes:
         piece = "".join(tokens).removesuffix(",").encode()
         if piece:
             pieces.append(piece.removeprefix(b",") if pieces[-1].endswith(b"[") else piece)
-        at, size = end, _PIECE
+        offset, size = end, _PIECE
     return b"".join([*pieces, b"]"])
 
 
@@ -149,18 +149,18 @@ def _without_open(text: str) -> str:
         if token[0] in _CLOSES:
             opened.append(token.start())
         elif token[0] in ")]}":
-            at = opened.pop() if opened else None
-            if at is None or _CLOSES[text[at]] != token[0]:
+            offset = opened.pop() if opened else None
+            if offset is None or _CLOSES[text[offset]] != token[0]:
                 problem = "has no opening bracket"
-                if at is not None:
-                    problem = f"does not match the {text[at]} on line {_line(text, at)}"
+                if offset is not None:
+                    problem = f"does not match the {text[offset]} on line {_line(text, offset)}"
                 raise HistoryError(f"the {token[0]} on line {_line(text, token.start())} {problem}")
     if not opened:
         raise HistoryError("the file is not valid EDN")
-    at = next((at for at in opened if text[at] == "{"), len(text))
-    if _LINE_OF_MAP.search(text, at):
-        raise HistoryError(f"the {{ on line {_line(text, at)} is never closed")
-    return text[:at] + "]" * sum(start < at for start in opened)
+    offset = next((offset for offset in opened if text[offset] == "{"), len(text))
+    if _LINE_OF_MAP.search(text, offset):
+        raise HistoryError(f"the {{ on line {_line(text, offset)} is never closed")
+    return text[:offset] + "]" * sum(start < offset for start in opened)
 
 
 def _line(text: str, at: int) -> int:

@@ -214,12 +214,12 @@ def _read_records(records: Sequence[bytes], unit: str) -> History:
             if _is_head(record):
                 continue
             # A truncated last line may be followed by the first line of an appended file.
-            at = bytes(record).rfind(b'{"')
+            offset = bytes(record).rfind(b'{"')
             try:
-                operations.append(decode(record[at:] if at > 0 else b""))
+                operations.append(decode(record[offset:] if offset > 0 else b""))
             except ValueError:
                 raise HistoryError(f"{unit} {number} {_problem(record, error)}") from error
-            is_cut |= not _MARK.startswith(record[:at])
+            is_cut |= not _MARK.startswith(record[:offset])
     ignored = sorted(names - _FIELDS.keys() - {"schema"})
     return _with_cut(History(operations, ignored=ignored), is_cut=is_cut)
 

@@ -116,8 +116,8 @@ class _Graph:
         nodes: dict[object, int] = {}
         for key_versions in versions:
             for op in (*filter(None, key_versions.writes), *chain(*key_versions.reads)):
-                same = _batch_of(op) if op.is_write else id(op)
-                node = self._node[id(op)] = nodes.setdefault(same, len(nodes))
+                batch = _batch_of(op) if op.is_write else id(op)
+                node = self._node[id(op)] = nodes.setdefault(batch, len(nodes))
                 if node == len(self._members):
                     self._members.append([])
                 self._members[node].append(op)
@@ -297,12 +297,12 @@ class _Placed:
         doubtful = []
         for position, read in sorted(first.items(), key=lambda item: item[1].done_by_ns):
             if position not in self.writes:
-                same = [op for op in self.unknown if op.value == read.value]
-                if not same:
+                matching_writes = [op for op in self.unknown if op.value == read.value]
+                if not matching_writes:
                     raise _ContradictionFound(unwritten(read), read)
-                doubtful += same[:1] if len(same) > 1 else []
-                self.unknown.remove(same[0])
-                self.writes[position] = same[0]
+                doubtful += matching_writes[:1] if len(matching_writes) > 1 else []
+                self.unknown.remove(matching_writes[0])
+                self.writes[position] = matching_writes[0]
             write = self.writes[position]
             if write.value != read.value:
                 raise _ContradictionFound(_same_position(read, write), write, read)

@@ -130,12 +130,12 @@ def _check_key(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict
 
 def _without_unseen(operations: Sequence[Operation]) -> list[Operation]:
     """Drop unknown writes whose value no client saw, because they may not have happened."""
-    seen = {value for op in operations for value in op.observed}
+    observed_values = {value for op in operations for value in op.observed}
     if any(op.kind is Kind.APPEND for op in operations):
         # A value may consist of several appended texts.
-        texts = [str(value) for value in seen]
+        texts = [str(value) for value in observed_values]
         return [op for op in operations if op.is_ok or _is_in(op.value, texts)]
-    return [op for op in operations if op.is_ok or op.value in seen]
+    return [op for op in operations if op.is_ok or op.value in observed_values]
 
 
 def _is_in(value: Value, texts: Iterable[str]) -> bool:
@@ -156,9 +156,9 @@ def _find_outdated(operations: Sequence[Operation], versions: Versions) -> Witne
     Most violations in practice are of this kind, and finding them requires no search.
     """
     for read, newest in in_turn(operations):
-        seen = versions.seen_by(read) if read.is_ok and not read.is_write else None
+        version = versions.seen_by(read) if read.is_ok and not read.is_write else None
         # Compare times only, because positions may be wrong.
-        missed = newest.above(seen._replace(position=None)) if seen else None
+        missed = newest.above(version._replace(position=None)) if version else None
         if missed is not None:
             sources = [op for op in operations if op.is_write and op.value == read.value]
             before = [op for op in sources if op.start_ns < missed.start_ns]
@@ -226,9 +226,9 @@ def _contradiction(zones: Iterable[_Zone]) -> tuple[_Zone, _Zone] | None:
     ends = [zone.end_ns for zone in lasting]
     for short in zones:
         if short.end_ns >= short.start_ns:
-            at = bisect_left(ends, short.start_ns) - 1
-            if at >= 0 and short.end_ns < lasting[at].start_ns:
-                return lasting[at], short
+            index = bisect_left(ends, short.start_ns) - 1
+            if index >= 0 and short.end_ns < lasting[index].start_ns:
+                return lasting[index], short
     return None
 
 
@@ -266,16 +266,16 @@ def _smallest_part(
     """
     ordered = sorted(operations, key=lambda op: op.start_ns)
     sources = _Sources(ordered)
-    kept = set(range(len(ordered)))
+    kept_indices = set(range(len(ordered)))
     size = len(ordered)
     while size > 1:
         size = (size + 1) // 2
-        indices = sorted(kept, reverse=True)
-        for at in range(0, len(indices), size):
-            fewer = sources.added_to(kept.difference(indices[at : at + size]))
-            if len(fewer) < len(kept) and is_violated([ordered[i] for i in sorted(fewer)]):
-                kept = fewer
-    return [ordered[index] for index in sorted(kept)]
+        indices = sorted(kept_indices, reverse=True)
+        for offset in range(0, len(indices), size):
+            fewer = sources.added_to(kept_indices.difference(indices[offset : offset + size]))
+            if len(fewer) < len(kept_indices) and is_violated([ordered[i] for i in sorted(fewer)]):
+                kept_indices = fewer
+    return [ordered[index] for index in sorted(kept_indices)]
 
 
 class _Sources:
@@ -381,13 +381,13 @@ def find_order(operations: Iterable[Operation], budget: Budget) -> Verdict:
     The verdict is unknown if the budget was too small.
     """
     search = _Search([op for op in operations if op.may_have_happened])
-    seen: dict[tuple[int, int, Value], list[tuple[int, ...]]] = {}
+    visited: dict[tuple[int, int, Value], list[tuple[int, ...]]] = {}
     states = [_State(0, 0, None, (0,) * search.slots)]
     while states:
         state, candidates = search.add_reads(states.pop())
         if not candidates:
             return Verdict.VALID
-        tried = seen.setdefault(state[:3], [])
+        tried = visited.setdefault(state[:3], [])
         # A state that has used fewer unknown writes allows all that this one does.
         if any(all(map(int.__le__, used, state.used)) for used in tried):
             continue
@@ -437,12 +437,12 @@ class _Search:
             alike.setdefault((op.observed, op.value, op.kind is Kind.APPEND), []).append(op)
         self.compared = {value for expects, *_ in alike for value in expects}
         replaced = {op.expected for op in self.certain if op.kind is Kind.CAS}
-        for (_, value, _), same in alike.items():
+        for (_, value, _), equal_writes in alike.items():
             slot = None
             if self.texts or times[value] > 1 or value in self.compared or value in replaced:
                 slot = self.slots
                 self.slots += 1
-            group = _Unknown(same[0], sorted(op.start_ns for op in same), slot)
+            group = _Unknown(equal_writes[0], sorted(op.start_ns for op in equal_writes), slot)
             self.unknown.setdefault(value, []).append(group)
 
     def candidates_at(self, low: int, above: int) -> list[int]:
@@ -514,14 +514,18 @@ class _Search:
         first_end = min(self.ends[index] for index in candidates)
         wanted = {value for index in candidates for value in self.certain[index].observed}
         for value in self.unknown if self.texts else wanted | self.compared:
-            for same in self.unknown.get(value, ()):
-                used = 0 if same.slot is None else state.used[same.slot]
-                is_ready = used < len(same.starts) and same.starts[used] <= first_end
-                if not is_ready or any(seen != state.value for seen in same.write.observed):
+            for equal_writes in self.unknown.get(value, ()):
+                used = 0 if equal_writes.slot is None else state.used[equal_writes.slot]
+                is_ready = (
+                    used < len(equal_writes.starts) and equal_writes.starts[used] <= first_end
+                )
+                if not is_ready or any(
+                    observed != state.value for observed in equal_writes.write.observed
+                ):
                     continue
-                left = same.write.leaves(state.value)
+                left = equal_writes.write.leaves(state.value)
                 if not self.texts or _is_prefix(left, self.texts):
-                    yield state._replace(value=left, used=_counted(state.used, same.slot))
+                    yield state._replace(value=left, used=_counted(state.used, equal_writes.slot))
 
 
 def _is_prefix(value: Value, texts: Iterable[str]) -> bool:

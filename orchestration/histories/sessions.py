@@ -61,14 +61,14 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
         for op, acknowledged in in_turn(key_operations):
             if op.is_write and op.is_ok:
                 own_writes[op.process].add(written(op))
-            seen = versions.seen_by(op) if op.is_ok and not op.is_write else None
-            if seen is None:
+            version_read = versions.seen_by(op) if op.is_ok and not op.is_write else None
+            if version_read is None:
                 continue
-            missed_write = own_writes[op.process].above(seen)
-            missed_read = own_reads[op.process].above(seen)
-            own_reads[op.process].add(seen)
+            missed_write = own_writes[op.process].above(version_read)
+            missed_read = own_reads[op.process].above(version_read)
+            own_reads[op.process].add(version_read)
             reads += 1
-            stale += acknowledged.above(seen) is not None
+            stale += acknowledged.above(version_read) is not None
             own_writes_missed += missed_write is not None
             backward += missed_read is not None
             if before := missed_write or missed_read:
@@ -125,8 +125,8 @@ class _Key:
         return any(not self.misses(read, write) for read in later) if later else None
 
     def misses(self, read: Operation, write: Operation) -> bool:
-        seen = self.versions.seen_by(read)
-        return seen is None or seen.is_older(written(write))
+        version_read = self.versions.seen_by(read)
+        return version_read is None or version_read.is_older(written(write))
 
     def fate(self, write: Operation) -> str:
         """The field of `Endings` that counts this write, whose outcome is unknown."""

@@ -48,14 +48,14 @@ def cautions(
             code = Code.LAG_IN_STATISTIC if reason.code == Code.LAG_SHARE else reason.code
             causes.setdefault((shown.mark, code), []).append((Reason(code, reason.values), place))
     warnings = []
-    given = {Reason(code).remedy for code in remedied}
+    given_remedies = {Reason(code).remedy for code in remedied}
     for (mark, _), group in causes.items():
         reasons = [reason for reason, _ in merge_reasons(group)]
         places = series(dict.fromkeys(place for _, place in group))
         places = re.sub(r"(?<=\d)(,| and) k=", r"\1 ", places)  # "k=0, 1 and 2"
         why = literal("; ".join(reason.describe(engine).removesuffix(".") for reason in reasons))
-        remedies = {reason.remedy for reason in reasons} - given
-        given |= remedies
+        remedies = {reason.remedy for reason in reasons} - given_remedies
+        given_remedies |= remedies
         cause = f"{places}: the measured latency is {DIRECTIONS[mark]}, because {why}."
         warnings.append(Caution(cause, " ".join(sorted(remedies)), mark))
     return warnings

@@ -303,13 +303,13 @@ def render_html(document: Document, drawings: Mapping[str, str]) -> str:
     Args:
         drawings: The SVG text of each chart by its name. It is trusted; all else is escaped.
     """
-    title, rest = _split_title(document.sentence)
+    title, subtitle = _split_title(document.sentence)
     return render_template(
         "page",
         name=" · ".join(filter(None, [document.label, document.name])),
         document=document,
         title=title,
-        rest=rest,
+        rest=subtitle,
         figures=dict(_drawings(document, drawings)),
     )
 

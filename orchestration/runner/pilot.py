@@ -189,8 +189,8 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
 def describe_choice(scenario: Scenario, pilot: Pilot) -> str:
     """Return what the pilot chose, and which percentiles that costs."""
     if not pilot.is_lowered:
-        kept = f"The pilot keeps the default rate of {exact(pilot.default_rate_per_s)}/s."
-        return pilot.describe() or kept
+        default_kept = f"The pilot keeps the default rate of {exact(pilot.default_rate_per_s)}/s."
+        return pilot.describe() or default_kept
     rate_per_s, duration_s = scenario.rate_per_s or 0.0, scenario.duration_s or 0.0
     needed_s = {name: _requests_for(scenario, name) / rate_per_s for name in ("p95", "p99")}
     missing = [name for name, seconds in needed_s.items() if seconds > duration_s]

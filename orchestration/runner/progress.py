@@ -106,10 +106,10 @@ class Progress:
         self, trial: PlannedTrial, row: Mapping[str, Any], *, is_derived: bool = False
     ) -> None:
         """Print the result of a discarded trial: a burn-in, or a distorted attempt."""
-        what = "not counted" if trial.attempt == BURN_IN else "will be repeated"
+        consequence = "not counted" if trial.attempt == BURN_IN else "will be repeated"
         if is_derived:
-            what += ", derived from k=0"
-        self.say(f"[{what}] {describe_trial(trial, row)}", is_result=True)
+            consequence += ", derived from k=0"
+        self.say(f"[{consequence}] {describe_trial(trial, row)}", is_result=True)
 
     def _reach(self, done: int) -> None:
         if done != self._done:

@@ -21,8 +21,8 @@ def gather_timelines(run_path: Path) -> None:
         writer = csv.writer(file, lineterminator="\n")
         writer.writerow(TIMELINE_COLUMNS)
         for folder in _counted((run_path / "trials").glob("block*")):
-            block, k, *more = folder.name.split("-")
-            ack = next((part for part in more if not part.startswith(("rate", _ATTEMPT))), "")
+            block, k, *suffixes = folder.name.split("-")
+            ack = next((part for part in suffixes if not part.startswith(("rate", _ATTEMPT))), "")
             trial = [folder.name, block.removeprefix("block"), k.removeprefix("k"), ack]
             for row in _rows(folder):
                 writer.writerow([*trial, *row])

@@ -128,15 +128,15 @@ def parse_options(arguments: Sequence[str]) -> Options:
     parser.add_argument("-L", "--latency-limit", type=float)
     parser.add_argument("--max-tries", type=int)
     parser.add_argument("-c", "--client", type=int)
-    given = parser.parse_args(arguments)
-    for_scripts = [f"--define={definition}" for definition in given.define]
-    if given.protocol:
-        for_scripts.append(f"--protocol={given.protocol}")
-    for_trials = {"--latency-limit": given.latency_limit, "--max-tries": given.max_tries}
+    options = parser.parse_args(arguments)
+    for_scripts = [f"--define={definition}" for definition in options.define]
+    if options.protocol:
+        for_scripts.append(f"--protocol={options.protocol}")
+    for_trials = {"--latency-limit": options.latency_limit, "--max-tries": options.max_tries}
     return Options(
         tuple(for_scripts),
         tuple(f"{name}={value}" for name, value in for_trials.items() if value is not None),
-        given.client,
+        options.client,
     )
 
 

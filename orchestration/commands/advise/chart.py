@@ -78,9 +78,11 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
     label = losing_failovers(option)
     if (lost := option.figure(LOST)) and lost.source is not Source.CHAOS:
         # Writes can also be lost in a restart, which is not a failover.
-        failed = sum(max(seen.losing, seen.is_loss) for seen in lost.observations)
-        total = sum(max(seen.failovers, 1) for seen in lost.observations)
-        runs = {seen.run for seen in lost.observations}
+        failed = sum(
+            max(observation.losing, observation.is_loss) for observation in lost.observations
+        )
+        total = sum(max(observation.failovers, 1) for observation in lost.observations)
+        runs = {observation.run for observation in lost.observations}
         losing = failed / total
         label = f"{failed} of {total}\nin {count(len(runs), lost.source)}"
     elif (outcome := option.outcome) and outcome.faults:

@@ -70,8 +70,10 @@ def run(
 
 def _shell_path(path: Path) -> str:
     """Return a path quoted for a shell, relative to the working directory if it is inside it."""
-    path, here = path.resolve(), Path.cwd()
-    return quote(str(path.relative_to(here) if path.is_relative_to(here) else path))
+    path, working_folder = path.resolve(), Path.cwd()
+    return quote(
+        str(path.relative_to(working_folder) if path.is_relative_to(working_folder) else path)
+    )
 
 
 def _footnote(sweeps: Sequence[Run]) -> str:

@@ -39,10 +39,10 @@ def slowest_request(configurations: Iterable[Configuration]) -> str:
 def is_cost_known(option: Option, advice: Advice) -> bool:
     if option.k == 0:
         return True
-    same = option_with_same_cost(option, advice)
-    if same is None or same.added_ms is None:
+    same_cost = option_with_same_cost(option, advice)
+    if same_cost is None or same_cost.added_ms is None:
         return False
-    cost = main_cost(same, advice)
+    cost = main_cost(same_cost, advice)
     return cost.added is not None and not cost.mark
 
 

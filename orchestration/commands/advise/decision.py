@@ -61,12 +61,14 @@ def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
     cluster = advice.existing.get(option.engine)
     drilled = cluster.observations if cluster else []
     # What happened at an unknown k may have happened at this one.
-    relevant = [seen for seen in drilled if seen.k in {option.k, None}]
+    relevant = [observation for observation in drilled if observation.k in {option.k, None}]
     if _can_lose_data(option):
         yield Status.CAN_LOSE_DATA
-    if any(seen.ending is Ending.UNFINISHED for seen in relevant):
+    if any(observation.ending is Ending.UNFINISHED for observation in relevant):
         yield Status.NOT_RESUMED
-    has_lost = option.has_lost_after_failover or any(seen.is_loss for seen in relevant)
+    has_lost = option.has_lost_after_failover or any(
+        observation.is_loss for observation in relevant
+    )
     if has_lost or option.engine in advice.skipped_losses:
         yield Status.UNEXPLAINED_LOSS
     has_failed_locally = any(fault.has_failed for fault in advice.rehearsed.get(option.engine, ()))

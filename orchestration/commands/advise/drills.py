@@ -39,8 +39,8 @@ Groups = dict[tuple[int | None, str], list[Observation]]
 
 def _by_quorum_and_trigger(observations: Iterable[Observation], first_k: int | None) -> Groups:
     groups: Groups = {}
-    for seen in sorted(observations, key=lambda seen: seen.known_k != first_k):
-        groups.setdefault((seen.known_k, seen.subject), []).append(seen)
+    for observation in sorted(observations, key=lambda observation: observation.known_k != first_k):
+        groups.setdefault((observation.known_k, observation.subject), []).append(observation)
     return groups
 
 
@@ -54,12 +54,16 @@ def losses(cluster: ExistingCluster, first_k: int | None) -> Iterator[str]:
     """Yield a sentence for each k and trigger, because a switchover says little about a crash."""
     has_one_trigger = len({drill.trigger for drill in cluster.drills}) == 1
     for (k, trigger), group in _by_quorum_and_trigger(cluster.observations, first_k).items():
-        checks = [seen for seen in of_quantity(group, LOST) if seen.is_loss or seen.is_conclusive]
+        checks = [
+            observation
+            for observation in of_quantity(group, LOST)
+            if observation.is_loss or observation.is_conclusive
+        ]
         when = _circumstances(k, "" if has_one_trigger else trigger)
-        failovers = count(sum(seen.failovers for seen in checks), "failover")
-        if losing := sum(seen.losing for seen in checks):
+        failovers = count(sum(observation.failovers for observation in checks), "failover")
+        if losing := sum(observation.losing for observation in checks):
             yield f"{when}, {losing} of {failovers} lost data: {_lost_writes(group)}."
-        elif any(seen.is_loss for seen in checks):
+        elif any(observation.is_loss for observation in checks):
             yield f"{when}, data was lost without a failover: {_lost_writes(group)}."
         elif checks:
             yield f"{when}, {failovers} lost no test writes."
@@ -68,17 +72,17 @@ def losses(cluster: ExistingCluster, first_k: int | None) -> Iterator[str]:
 def _lost_writes(observations: Sequence[Observation]) -> str:
     """Unlike the number of lost writes, their time span does not depend on the drill's rate."""
     checks = of_quantity(observations, LOST)
-    if not (lost := [seen for seen in checks if seen.is_loss]):
-        return "not checked" if any(seen.most is None for seen in checks) else "none"
-    text = count(round(sum(seen.least for seen in lost)), "test write")
-    if any(seen.most is None for seen in lost):
+    if not (lost := [observation for observation in checks if observation.is_loss]):
+        return "not checked" if any(observation.most is None for observation in checks) else "none"
+    text = count(round(sum(observation.least for observation in lost)), "test write")
+    if any(observation.most is None for observation in lost):
         text = f"at least {text}"
     if spans := of_quantity(observations, LOST_SPAN):
-        span = seconds(max(seen.least for seen in spans) / MS_PER_S)
-        if any(seen.most is None for seen in spans):
+        span = seconds(max(observation.least for observation in spans) / MS_PER_S)
+        if any(observation.most is None for observation in spans):
             span = f"at least {span}"
         text += f", spanning {span}"
-        if sum(seen.losing for seen in lost) > 1:
+        if sum(observation.losing for observation in lost) > 1:
             text += " in the worst one"
     return text
 
@@ -89,8 +93,8 @@ def downtimes(cluster: ExistingCluster, k: int | None) -> Iterator[str]:
     if not of_quantity(shown, DOWNTIME):
         yield "Not measured on your cluster."
     elif k is not None:
-        if any(seen.k == k for seen in shown):
-            shown = [seen for seen in shown if seen.k in {k, None}]
+        if any(observation.k == k for observation in shown):
+            shown = [observation for observation in shown if observation.k in {k, None}]
         else:
             yield f"Not measured at k={k}."
     for (known_k, trigger), group in _by_quorum_and_trigger(shown, k).items():
@@ -110,19 +114,21 @@ def longest_downtime(outages: Sequence[Observation]) -> str:
 
 def _database_downtime(outages: Sequence[Observation]) -> str:
     """Return "21.3 to 25.0 s", or "21.3 s in a failover and 10.1 s without a failover"."""
-    if {seen.ending for seen in outages} == {Ending.FAILOVER}:
+    if {observation.ending for observation in outages} == {Ending.FAILOVER}:
         return _duration(outages)
     texts = [
         _duration(alike) + suffix
         for ending, suffix in _ENDINGS.items()
-        if (alike := [seen for seen in outages if seen.ending is ending])
+        if (alike := [observation for observation in outages if observation.ending is ending])
     ]
     return series(texts) if texts else ABSENT
 
 
 def _duration(observations: Sequence[Observation]) -> str:
-    least_s = [seen.least / MS_PER_S for seen in observations]
-    most_s = [seen.most / MS_PER_S for seen in observations if seen.most is not None]
+    least_s = [observation.least / MS_PER_S for observation in observations]
+    most_s = [
+        observation.most / MS_PER_S for observation in observations if observation.most is not None
+    ]
     if len(most_s) < len(observations):
         return f"at least {seconds(max(least_s))}" if any(least_s) else "an unknown time"
     return seconds_span(least_s + most_s) if any(least_s) else f"at most {seconds(max(most_s))}"
@@ -132,7 +138,9 @@ def table(cluster: ExistingCluster, heading: str) -> Table:
     """Return a row for each drill and k, oldest first."""
     rows = []
     for drill in cluster.drills:
-        of_drill = [seen for seen in cluster.observations if seen.run == drill.run]
+        of_drill = [
+            observation for observation in cluster.observations if observation.run == drill.run
+        ]
         for (k, trigger), group in _by_quorum_and_trigger(of_drill, drill.k).items():
             setting = "unknown" if k is None else f"k={k}"
             application = of_quantity(group, APP_DOWNTIME)
@@ -140,7 +148,7 @@ def table(cluster: ExistingCluster, heading: str) -> Table:
                 "date (UTC)": f"{drill.began_at:%Y-%m-%d %H:%M}",
                 "trigger": code(trigger) if trigger else "by hand",
                 "setting": code(drill.client_setting) if drill.client_setting else setting,
-                "failovers": str(sum(seen.failovers for seen in group)),
+                "failovers": str(sum(observation.failovers for observation in group)),
                 "database downtime": _database_downtime(of_quantity(group, DOWNTIME, PAUSE)),
                 "application downtime": _duration(application) if application else ABSENT,
                 "data loss": _lost_writes(group),

@@ -107,14 +107,21 @@ def figure_of(observations: Iterable[Observation], quantity: str) -> Figure | No
     quantities = (DOWNTIME, APP_DOWNTIME) if quantity == OUTAGE else (quantity,)
     candidates = of_quantity(observations, *quantities)
     if quantity == LOST:
-        candidates = [seen for seen in candidates if seen.is_loss or seen.supports_k]
+        candidates = [
+            observation
+            for observation in candidates
+            if observation.is_loss or observation.supports_k
+        ]
     if not candidates:
         return None
-    best = min(candidates, key=lambda seen: (not seen.is_loss, [*Source].index(seen.source)))
-    used = [seen for seen in candidates if seen.source is best.source]
-    lower = [seen.least for seen in used]
-    upper = [math.inf if seen.most is None else seen.most for seen in used]
-    if not any(seen.supports_k for seen in used):
+    best = min(
+        candidates,
+        key=lambda observation: (not observation.is_loss, [*Source].index(observation.source)),
+    )
+    used = [observation for observation in candidates if observation.source is best.source]
+    lower = [observation.least for observation in used]
+    upper = [math.inf if observation.most is None else observation.most for observation in used]
+    if not any(observation.supports_k for observation in used):
         upper = [math.inf]
     if quantity == LOST:
         return Figure(Interval(sum(lower), sum(upper)), used)

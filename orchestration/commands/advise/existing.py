@@ -44,7 +44,9 @@ def existing_cluster(subject: Subject) -> ExistingCluster | None:
         url=origin_of(writer).url if writer else "",
         readings=readings,
         initial_readings=[origin.readings[0] for origin in history],
-        observations=[seen for drill in subject.drills for seen in observing.of_drill(drill)],
+        observations=[
+            observation for drill in subject.drills for observation in observing.of_drill(drill)
+        ],
     )
 
 
@@ -120,10 +122,10 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
 def _bad_news(drill: Drill) -> Iterator[str]:
     summary = drill.summary
     name = literal(drill.summary.run)
-    for seen in observing.of_drill(drill):
-        if seen.is_loss and seen.known_k != 0:
-            lost = count(round(seen.least), "acknowledged write")
-            yield f"{name} lost {lost} at {quorum_in_words(seen.known_k)}."
+    for observation in observing.of_drill(drill):
+        if observation.is_loss and observation.known_k != 0:
+            lost = count(round(observation.least), "acknowledged write")
+            yield f"{name} lost {lost} at {quorum_in_words(observation.known_k)}."
     for k in dict.fromkeys(outage.k for outage in drill.outages):
         if unprotected := drill.lost_after_leaving(k):
             lost = count(unprotected, "acknowledged write")

@@ -65,7 +65,7 @@ def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
     cluster = advice.existing.get(option.engine)
     runbook = runbook_of(policy)
     rehearsed = rehearsals.measured_risk(advice.rehearsed.get(option.engine, ()))
-    is_benefit = option.k and not any(seen.is_loss for seen in option.observations)
+    is_benefit = option.k and not any(observation.is_loss for observation in option.observations)
     return {
         "Now": [runbook.now],
         "Cost": _cost(option, advice) if option.k else ["None."],
@@ -86,16 +86,16 @@ def _limits(option: Option, advice: Advice) -> Iterator[str]:
 
 
 def _cost(option: Option, advice: Advice) -> Iterator[str]:
-    same = option_with_same_cost(option, advice)
-    if same and is_cost_known(option, advice):
-        text = _added_latency(same, advice)
-        setting = recorded_engine(option.engine).client_setting(same.k, same.ack)
+    same_cost = option_with_same_cost(option, advice)
+    if same_cost and is_cost_known(option, advice):
+        text = _added_latency(same_cost, advice)
+        setting = recorded_engine(option.engine).client_setting(same_cost.k, same_cost.ack)
         if setting and is_measured_differently(option, advice):
             text += f" with {code(setting)}"
-        yield f"{text}." if same is option else f"{text}, as at k={same.k}."
+        yield f"{text}." if same_cost is option else f"{text}, as at k={same_cost.k}."
     else:
         yield UNKNOWN_COST
-    if same and same.latency and (change := same.latency.throughput):
+    if same_cost and same_cost.latency and (change := same_cost.latency.throughput):
         percent = percent_change(change)[0]
         unclear = {
             "none": "is unchanged",
@@ -143,7 +143,7 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     )
     if is_promoted_by_owner and option.k < option.followers:
         yield f"A failover must promote the most up-to-date {policy.engine.follower_noun}."
-    is_shown = any(seen.is_loss and seen.k == 0 for seen in first.observations)
+    is_shown = any(observation.is_loss and observation.k == 0 for observation in first.observations)
     if not is_shown and not (cluster and cluster.hides_k):
         yield "Asynchronous replication risks data loss."
     if not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):
@@ -153,8 +153,12 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
 
 def _downtime(option: Option, policy: Policy) -> Iterator[str]:
     outages = of_quantity(option.observations, DOWNTIME)
-    endings = {seen.ending for seen in outages}
-    if medians_s := [seen.least / MS_PER_S for seen in outages if seen.ending is Ending.FAILOVER]:
+    endings = {observation.ending for observation in outages}
+    if medians_s := [
+        observation.least / MS_PER_S
+        for observation in outages
+        if observation.ending is Ending.FAILOVER
+    ]:
         detection = "" if OWN_RULE in policy.engine.promotes else ", plus detection time"
         yield f"{seconds_span(medians_s)} per failover in local tests{detection}."
     if Ending.SPLIT_BRAIN in endings:
@@ -211,9 +215,9 @@ def _weaker_runs(option: Option, advice: Advice, policy: Policy, runbook: Runboo
 
 
 def _row_limit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
-    same = option_with_same_cost(option, advice)
-    if same and policy.engine.has_row_locks and option.engine not in advice.workloads:
-        added, _, mark = cost_of(same, advice, "mean")
+    same_cost = option_with_same_cost(option, advice)
+    if same_cost and policy.engine.has_row_locks and option.engine not in advice.workloads:
+        added, _, mark = cost_of(same_cost, advice, "mean")
         if added and not mark and (added.interval or [added.value])[0] > 0:
             yield (
                 "A commit holds its row locks while it waits, so one row can take at most about "

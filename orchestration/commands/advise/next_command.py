@@ -100,8 +100,8 @@ class NextRuns(NamedTuple):
         return self._repeat_sweep("with every k", self._select(quorums))
 
     def for_narrower_interval(self, latency: Configuration, *, otherwise: str = TOO_NEAR) -> str:
-        if more := [trials for trials in TRIAL_COUNTS if trials > latency.trials]:
-            return self._repeat_sweep("with more trials", {"--trials": more[0]})
+        if larger_counts := [trials for trials in TRIAL_COUNTS if trials > latency.trials]:
+            return self._repeat_sweep("with more trials", {"--trials": larger_counts[0]})
         return otherwise
 
     def for_rate(self, k: int, rate_per_s: float) -> str:

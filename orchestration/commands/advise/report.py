@@ -152,7 +152,9 @@ def _reasons(advice: Advice) -> list[str]:
     """Return why each k does not qualify; those with the same reason share a line: "k=4-5"."""
     quorums: dict[tuple[str, str], list[int]] = {}
     for option in advice.options:
-        if not advice.conditions.requirements and any(seen.is_loss for seen in option.drilled):
+        if not advice.conditions.requirements and any(
+            observation.is_loss for observation in option.drilled
+        ):
             continue  # the lines on the drills say so, with the figures
         for why in option.why:
             engine = f"{option.engine} " if advice.has_several_engines else ""

@@ -35,6 +35,7 @@ from orchestration.commands.advise.summary import (
     MISSED,
     UNKNOWN,
     Advice,
+    Answer,
     Option,
     Sustained,
     rate_unit_of,
@@ -71,13 +72,13 @@ MIN_CHAOS_FAILOVERS: Final = 9
 LOST_IN_DRILL: Final = "a drill lost acknowledged writes"
 K0_RISK: Final = "any failover can lose data, depending on replication lag"
 BELOW_MAJORITY: Final = "less than a majority, so an election can roll such writes back"
-_ANSWERS: Final = {"passed": MET, "breached": MISSED, "unknown": UNKNOWN}
+_ANSWERS: Final[Mapping[str, Answer]] = {"passed": MET, "breached": MISSED, "unknown": UNKNOWN}
 
 
 class _Check(NamedTuple):
     """``lacks_failovers`` marks an answer that would be "met" if chaos had not been run at all."""
 
-    answer: str
+    answer: Answer
     why: str = ""
     lacks_failovers: bool = False
 
@@ -89,8 +90,8 @@ def parse(text: str, name: str) -> tuple[Requirement, ...]:
 def tested_figure(quantity: str, option: Option, advice: Advice) -> Figure | None:
     """Return the figure that the memo shows for a requirement, and that decides it."""
     if quantity in {*LATENCIES, RATE}:
-        same = option_with_same_cost(option, advice)
-        return same.figure(quantity) if same else None
+        same_cost = option_with_same_cost(option, advice)
+        return same_cost.figure(quantity) if same_cost else None
     return option.figure(quantity)
 
 
@@ -142,13 +143,13 @@ class _Checker:
     def __init__(self, option: Option, advice: Advice, next_runs: NextRuns) -> None:
         self._option, self._advice, self._next_runs = option, advice, next_runs
         self._is_existing = option.engine in advice.existing
-        self._has_lost_in_drill = any(seen.is_loss for seen in option.drilled)
+        self._has_lost_in_drill = any(observation.is_loss for observation in option.drilled)
         # After a loss despite synchronous replication, the guarantees support no k.
         self._refuting_sources = {
-            seen.source
+            observation.source
             for other in advice.options_of(option.engine)
-            for seen in other.observations
-            if seen.is_loss and other.k > 0
+            for observation in other.observations
+            if observation.is_loss and other.k > 0
         }
 
     def implied_checks(self, doubt: Doubt | None) -> Iterator[_Check]:
@@ -202,7 +203,7 @@ class _Checker:
                 f"all copies of a write can be in zone {literal(zones['leader'])}, so a failure of "
                 "that zone can lose it",
             )
-        if any(seen.is_loss or seen.losing for seen in option.observations):
+        if any(observation.is_loss or observation.losing for observation in option.observations):
             return _Check(MISSED, "acknowledged writes were lost")
         if option.k == 0:
             lucky = f"no write was lost in testing, but at k=0 {K0_RISK}"
@@ -306,15 +307,14 @@ class _Checker:
                 yield next_runs.for_failovers(option.k)
             elif option.k == 0:
                 yield f"at k=0 {K0_RISK}"
-            elif (more := needed - outcome.faults) > 0 and not outcome.losing:
-                yield (
-                    f"{count(more, 'more failover')} without data loss would meet it, so run "
-                    f"{resume_command(option.folder, _kills_for(more, outcome))}"
-                )
+            elif (missing_failovers := needed - outcome.faults) > 0 and not outcome.losing:
+                failovers = count(missing_failovers, "more failover")
+                command = resume_command(option.folder, _kills_for(missing_failovers, outcome))
+                yield (f"{failovers} without data loss would meet it, so run {command}")
 
 
 def _endings(figure: Figure) -> set[Ending]:
-    return {seen.ending for seen in figure.observations if seen.ending}
+    return {observation.ending for observation in figure.observations if observation.ending}
 
 
 def _describe_rate(sustained: Sustained, figure: Figure) -> str:

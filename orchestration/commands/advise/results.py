@@ -168,8 +168,8 @@ class _Advisor:
             if zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower):
                 advice.zones[engine] = zones
             if run.manifest.custom:
-                own = OwnWorkload(workload(run.manifest), request_noun(run.manifest))
-                advice.workloads[engine] = own
+                own_workload = OwnWorkload(workload(run.manifest), request_noun(run.manifest))
+                advice.workloads[engine] = own_workload
         if subject.sweep:
             self._describe_sweep(subject.sweep.manifest)
 
@@ -187,7 +187,11 @@ class _Advisor:
     def _quorums(self) -> list[int]:
         quorums = {*self._latencies, *self._waits, *self._rates, *self._chaos}
         if self._cluster and self._followers:
-            drilled = {seen.k for seen in self._cluster.observations if seen.k is not None}
+            drilled = {
+                observation.k
+                for observation in self._cluster.observations
+                if observation.k is not None
+            }
             quorums |= {k for k in drilled if k <= self._followers}
             if quorums and self._subject.cost is None:
                 needs_majority = recorded_engine(self._subject.engine).needs_majority
@@ -210,9 +214,15 @@ class _Advisor:
                 chaos_run, outcome, conditions.failures_per_year, is_stand_in=bool(self._cluster)
             )
         if self._cluster:
-            observations += [seen for seen in self._cluster.observations if seen.k == k]
+            observations += [
+                observation for observation in self._cluster.observations if observation.k == k
+            ]
         for rehearsal in subject.rehearsals:
-            observations += [seen for seen in observing.of_rehearsal(rehearsal) if seen.k == k]
+            observations += [
+                observation
+                for observation in observing.of_rehearsal(rehearsal)
+                if observation.k == k
+            ]
         events = figure_of(observations, LOSS_EVENTS)
         return Option(
             engine=subject.engine,
@@ -246,8 +256,8 @@ def _common_cluster(subject: Subject) -> tuple[int, str, list[str]]:
         clusters.append(clusters_of_benchmark(subject.search.run))
     if not clusters:
         # A drill can begin while a follower is still down after the previous one.
-        seen = (drill.manifest.revealed.followers or 0 for drill in subject.drills)
-        return max(seen, default=0), "", []
+        follower_counts = (drill.manifest.revealed.followers or 0 for drill in subject.drills)
+        return max(follower_counts, default=0), "", []
     spec, mismatches = join(clusters)
     return spec.followers, spec.ack, mismatches
 
@@ -321,9 +331,12 @@ def _command_of(run: Run) -> list[str]:
     command = run.manifest.command
     if command[1:2] != ["sweep"]:
         return command
-    given = {word.partition("=")[0] for word in command}
+    given_options = {word.partition("=")[0] for word in command}
     options = piloted_options(run.manifest).items()
-    return [*command, *(word for option in options if option[0] not in given for word in option)]
+    return [
+        *command,
+        *(word for option in options if option[0] not in given_options for word in option),
+    ]
 
 
 def _unlike_costs(sweeps: Sequence[Run]) -> list[str]:
@@ -336,8 +349,8 @@ def _unlike_costs(sweeps: Sequence[Run]) -> list[str]:
     ]
     rates = {origin_of(run).engine: run.manifest.settings.rate_per_s for run in sweeps}
     if any(run.manifest.pilot for run in sweeps) and len({*filter(None, rates.values())}) > 1:
-        each = series(f"{exact(rate)}/s on {name}" for name, rate in rates.items() if rate)
-        warnings.append(f"Because of a pilot, the sweeps ran at different rates: {each}.")
+        engine_rates = series(f"{exact(rate)}/s on {name}" for name, rate in rates.items() if rate)
+        warnings.append(f"Because of a pilot, the sweeps ran at different rates: {engine_rates}.")
     return warnings
 
 

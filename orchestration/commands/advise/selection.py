@@ -310,8 +310,10 @@ def _origins_of(newest_first: Mapping[Path, AnyRun]) -> dict[Path, Origin]:
         if not origin.url or not probe:
             continue
         family = [anchor for anchor in anchors if recorded_engine(anchor.engine).probe == probe]
-        if same := [anchor for anchor in family if not _why_elsewhere(origin, [anchor])]:
-            origins[path] = origin._replace(engine=same[0].engine)
+        if matching_anchors := [
+            anchor for anchor in family if not _why_elsewhere(origin, [anchor])
+        ]:
+            origins[path] = origin._replace(engine=matching_anchors[0].engine)
         elif isinstance(newest_first[path], CostRun):
             anchors.append(origin)
         elif family and all(anchor.engine != origin.engine for anchor in family):

@@ -1,6 +1,7 @@
 """The content of ``advice.json``; docs/reference/run-files.md explains each field."""
 
 from datetime import datetime
+from typing import Final, Literal
 
 import msgspec
 
@@ -15,7 +16,10 @@ from orchestration.engines.interface.revealed import Revealed
 from orchestration.findings.configurations import Configuration
 from orchestration.text import plural
 
-MET, MISSED, UNKNOWN = "met", "missed", "unknown"
+Answer = Literal["met", "missed", "unknown"]
+MET: Final[Answer] = "met"
+MISSED: Final[Answer] = "missed"
+UNKNOWN: Final[Answer] = "unknown"
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
 TIGHT_LOSS_BOUND = 0.055
 
@@ -124,13 +128,13 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     writes_lost: tuple[float, float] | None
     is_scaled: bool
     sustained: Sustained | None = None
-    answers: list[str] = []
+    answers: list[Answer] = []
     why: list[str] = []
     folder: str = ""
     estimated: Estimated | None = None
     drills: list[DrillOutcome] = []
     observations: list[Observation] = []
-    protection: str = UNKNOWN
+    protection: Answer = UNKNOWN
     lacks_only_failovers: bool = False
 
     def figure(self, quantity: str) -> Figure | None:
@@ -138,7 +142,9 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def drilled(self) -> list[Observation]:
-        return [seen for seen in self.observations if seen.source is Source.DRILL]
+        return [
+            observation for observation in self.observations if observation.source is Source.DRILL
+        ]
 
     @property
     def is_drilled(self) -> bool:
@@ -167,7 +173,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         return self.figure(LOST) is not None
 
     @property
-    def answer(self) -> str:
+    def answer(self) -> Answer:
         """The worst of all answers."""
         return next((bad for bad in (MISSED, UNKNOWN) if bad in self.answers), MET)
 
@@ -232,7 +238,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
         return [
             option
             for option in self.options
-            if any(seen.is_loss and seen.known_k for seen in option.drilled)
+            if any(observation.is_loss and observation.known_k for observation in option.drilled)
         ]
 
     @property

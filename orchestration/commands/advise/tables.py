@@ -190,7 +190,11 @@ def _lost_in_drills(option: Option) -> str:
     if figure is None:
         return ABSENT
     lost = fixed(figure.interval.least, 0)
-    return f"≥ {lost}" if any(seen.most is None for seen in figure.observations) else lost
+    return (
+        f"≥ {lost}"
+        if any(observation.most is None for observation in figure.observations)
+        else lost
+    )
 
 
 def _assessments(options: Sequence[Option]) -> Column:

@@ -199,10 +199,10 @@ class ChaosPlan:
     def clusters(self) -> list[tuple[int, int]]:
         """The k and the number of faults of each cluster, in order."""
         most = self.most_kills
-        full, rest = divmod(self.kills, most)
+        full, remainder = divmod(self.kills, most)
         kills_per_cluster = [most for _ in range(full)]
-        if rest:
-            kills_per_cluster.append(rest)
+        if remainder:
+            kills_per_cluster.append(remainder)
         return [(k, kills) for k in self.quorums for kills in kills_per_cluster]
 
     def planned_faults(self, k: int, part: int, kills: int) -> list[PlannedFault]:

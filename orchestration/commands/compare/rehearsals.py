@@ -120,8 +120,8 @@ def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
 
 
 def _keeps_old_server(result: FaultResult) -> bool:
-    seen = result.connections
-    return seen is not None and bool(seen.lingering or seen.stranded)
+    connections = result.connections
+    return connections is not None and bool(connections.lingering or connections.stranded)
 
 
 def _is_slower(new: FaultResult, base: FaultResult, margin: Margin) -> bool:

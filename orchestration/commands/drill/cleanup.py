@@ -254,9 +254,9 @@ def finish_abandoned(entry: DrillTable, urls: Collection[str], password_file: Pa
             run_type_of(run.folder).write(run.folder)
             update_index(run)
     except (QuorumeterError, OSError) as problem:
-        rest = f" {advice(entry)}" if journal.recorded_table(entry.table) else ""
+        remedy = f" {advice(entry)}" if journal.recorded_table(entry.table) else ""
         reason = mask_passwords(problem, secret).rstrip(".")
-        print_problem(f"Cannot finish an earlier drill: {reason}.{rest}")
+        print_problem(f"Cannot finish an earlier drill: {reason}.{remedy}")
 
 
 def _may_connect(entry: DrillTable, urls: Collection[str], password_file: Path | None) -> bool:

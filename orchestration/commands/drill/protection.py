@@ -32,7 +32,7 @@ def quorums(
     The last reading before the next outage counts, because a manager such as Patroni needs some
     time to make a new primary synchronous.
     """
-    found = [initial_quorum(manifest)]
+    quorums = [initial_quorum(manifest)]
     next_starts_ns = [*(outage.start_ns for outage in outages[1:]), math.inf]
     for outage, until_ns in zip(outages, next_starts_ns, strict=False):
         leader = outage.new_server or outage.old_server
@@ -41,8 +41,8 @@ def quorums(
             for setting in settings
             if setting.server == leader and outage.end_ns <= setting.at_ns <= until_ns
         ]
-        found.append(_quorum(readings[-1], manifest) if readings else None)
-    return found
+        quorums.append(_quorum(readings[-1], manifest) if readings else None)
+    return quorums
 
 
 def _quorum(setting: Setting, manifest: DrillManifest) -> int | None:

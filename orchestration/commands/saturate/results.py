@@ -168,12 +168,12 @@ def _result(
     goal, finding = search_run.goal, trace.finding
     points = _points(trace, configurations, goal)
     above = None if finding.above is None else points[finding.above]
-    here = None if finding.rung is None else points[finding.rung]
+    best_point = None if finding.rung is None else points[finding.rung]
     return QuorumResult(
         k=trace.k,
         found=finding.kind if trace.is_known else "unknown",  # type: ignore[arg-type] # is a SearchOutcome
-        rate=here.rate if here else None,
-        point=here,
+        rate=best_point.rate if best_point else None,
+        point=best_point,
         share=None,
         share_is=None,
         next_rate=above.rate if above else None,
@@ -532,5 +532,5 @@ def footnote(run: Run) -> str:
     length = " to ".join(
         exact(round(length_s, 1)) for length_s in dict.fromkeys((lengths[0], lengths[-1]))
     )
-    how = f"{count(len(run.rows), 'trial')} of {length} s (open loop)"
-    return wording.footnote(run, how)
+    method = f"{count(len(run.rows), 'trial')} of {length} s (open loop)"
+    return wording.footnote(run, method)

@@ -151,8 +151,16 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     from matplotlib.ticker import FixedLocator, MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
     # The latency of an overloaded cluster has no limit, and would flatten all other points.
-    bounded = [each for each in configurations if each.status not in {"saturated", "invalid"}]
-    latencies = [each.shown_ms for each in bounded or configurations if each.shown_ms]
+    bounded = [
+        configuration
+        for configuration in configurations
+        if configuration.status not in {"saturated", "invalid"}
+    ]
+    latencies = [
+        configuration.shown_ms
+        for configuration in bounded or configurations
+        if configuration.shown_ms
+    ]
     means = [latency["mean"].value for latency in latencies if latency["mean"].value]
     tops = [
         max(shown.ci95 or [shown.value])
@@ -169,7 +177,9 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
         axes.set_ylim(-0.14 * top, 1.12 * top)
         axes.axhline(0, color=GREY, lw=0.8)
         ticks = MaxNLocator(6, steps=[1, 2, 2.5, 5, 10]).tick_values(0, top)
-        axes.yaxis.set_major_locator(FixedLocator([at for at in ticks if 0 <= at <= 1.1 * top]))
+        axes.yaxis.set_major_locator(
+            FixedLocator([tick for tick in ticks if 0 <= tick <= 1.1 * top])
+        )
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))
 
 

@@ -45,9 +45,13 @@ def parity_line(run: Run) -> Judgement:
 def parity_table(run: Run) -> Table:
     """Return a row for each follower, with the worst of its checks."""
     checks = _by_follower(trials_run(run))
-    worst = [max(own, key=lambda check: PARITIES.index(check.status)) for own in checks.values()]
+    worst = [
+        max(node_checks, key=lambda check: PARITIES.index(check.status))
+        for node_checks in checks.values()
+    ]
     matches = [
-        f"{sum(check.status == 'match' for check in own)} of {len(own)}" for own in checks.values()
+        f"{sum(check.status == 'match' for check in node_checks)} of {len(node_checks)}"
+        for node_checks in checks.values()
     ]
     engine = wording.engine_of(run.manifest)
     columns = [
@@ -58,8 +62,8 @@ def parity_table(run: Run) -> Table:
     details = ["" if check.status == "match" else _detail(check) for check in worst]
     if any(details):
         columns.append(words("detail", details))
-    how = "key by key" if _compares_keys(run) else "by log position only"
-    caption = f"After each trial, these were compared with the {engine.leader_noun} {how}."
+    method = "key by key" if _compares_keys(run) else "by log position only"
+    caption = f"After each trial, these were compared with the {engine.leader_noun} {method}."
     return Table(heading="Parity", columns=columns, caption=caption, look="named")
 
 
@@ -106,15 +110,15 @@ def _problems(
     """Yield a clause for each group of followers that had this status for the same reason."""
     engine = wording.engine_of(run.manifest)
     verb = "differed from" if status == "mismatch" else "could not be compared with"
-    what = f"{verb} the {engine.leader_noun}"
+    predicate = f"{verb} the {engine.leader_noun}"
     groups: dict[tuple[int, str], list[str]] = {}
     for name, checks in _by_follower(trials).items():
         if failed := [check for check in checks if check.status == status]:
             groups.setdefault((len(failed), _detail(failed[0])), []).append(literal(name))
     for (times, detail), names in groups.items():
-        yield f"{series(names)} {what} {_after(times, len(trials), trial_noun)} ({detail})"
+        yield f"{series(names)} {predicate} {_after(times, len(trials), trial_noun)} ({detail})"
     if unnamed := sum(row.parity.status == status and not row.parity.replicas for row in trials):
-        yield f"a {engine.follower_noun} {what} {_after(unnamed, len(trials), trial_noun)}"
+        yield f"a {engine.follower_noun} {predicate} {_after(unnamed, len(trials), trial_noun)}"
 
 
 def _after(times: int, trials: int, noun: str) -> str:

@@ -45,15 +45,15 @@ def with_rare_names_pooled(
 
 
 def _pooled(row: TrialRow, names: set[str]) -> TrialRow:
-    kept = {name: part for name, part in row.operations.items() if name not in names}
+    other_operations = {name: part for name, part in row.operations.items() if name not in names}
     parts = [part for name, part in row.operations.items() if name in names]
     histogram = merge_histograms(response_histogram(part) for part in parts if part.ok)
-    kept[OTHER_REQUESTS] = OperationRow(
+    other_operations[OTHER_REQUESTS] = OperationRow(
         ok=sum(part.ok for part in parts),
         errors=sum((Counter(part.errors) for part in parts), Counter()),
         histograms={"response": histogram.encode().decode()},
     )
-    return replace(row, operations=kept)
+    return replace(row, operations=other_operations)
 
 
 def names_by_cost(configurations: Sequence[Configuration], main: Configuration | None) -> list[str]:
@@ -116,7 +116,9 @@ def decimals_of(configurations: Sequence[Configuration], name: str) -> int:
         for configuration in configurations
         if name in configuration.operations
     )
-    return latency_decimals(each.shown_ms["mean"].value for each in requests if each.shown_ms)
+    return latency_decimals(
+        request.shown_ms["mean"].value for request in requests if request.shown_ms
+    )
 
 
 def percentiles(

@@ -67,7 +67,9 @@ class Ledger(Generic[C]):
             if high > low:
                 # The load is constant within a span, so time is proportional to position.
                 step_s = (span.to_s - span.from_s) / (span.last - span.first)
-                from_s, to_s = (span.from_s + step_s * (at - span.first) for at in (low, high))
+                from_s, to_s = (
+                    span.from_s + step_s * (number - span.first) for number in (low, high)
+                )
                 losses.append((span.configuration, Loss(high - low, from_s, to_s)))
             # Higher positions of older spans were reused after an earlier failover lost them.
             ceiling = min(ceiling, span.first)

@@ -123,10 +123,12 @@ def _read_rows(rows: list[_Row]) -> Samples:
         [(line, text) for line, text in cells if not _MISSING.fullmatch(text)], title
     )
     labels = [
-        at for at, name in enumerate(header) if at != index and _HOST_WORDS & {*_words(name)[-1:]}
+        column
+        for column, name in enumerate(header)
+        if column != index and _HOST_WORDS & {*_words(name)[-1:]}
     ]
     samples.hosts = [
-        " ".join(cell for at, cell in enumerate(row.cells) if at in labels)
+        " ".join(cell for column, cell in enumerate(row.cells) if column in labels)
         for row, (_, text) in zip(rows, cells, strict=True)
         if not _MISSING.fullmatch(text)
     ]

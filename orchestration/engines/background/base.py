@@ -115,10 +115,12 @@ def why_not_visible(started_at: Place | None) -> str:
 
     Several machines or containers can share one state folder.
     """
-    here = processes.here()
-    is_same_boot = bool(here.boot) and started_at is not None and here.boot == started_at.boot
-    if started_at is None or (not is_same_boot and here.host != started_at.host):
+    this_machine = processes.here()
+    is_same_boot = (
+        bool(this_machine.boot) and started_at is not None and this_machine.boot == started_at.boot
+    )
+    if started_at is None or (not is_same_boot and this_machine.host != started_at.host):
         return f"it was started on {started_at.host if started_at else 'an unknown machine'}"
-    if is_same_boot and here.pids != started_at.pids:
+    if is_same_boot and this_machine.pids != started_at.pids:
         return f"it was started in another container, {started_at.host}"
     return ""

@@ -62,9 +62,9 @@ def _how_to_install(program: Program) -> str:
     if program.pypi:
         ways.append(f"`{command_to_install(program.pypi)}`")
     version = f"version {program.oldest} or later" if program.oldest else "it"
-    how = f" with {' or '.join(ways)}" if ways else ""
+    methods = f" with {' or '.join(ways)}" if ways else ""
     licence = f" It is licensed under the {program.licence}." if program.licence else ""
-    return f"Install {version}{how}.{licence}"
+    return f"Install {version}{methods}.{licence}"
 
 
 def _candidates(wanted: Program) -> Iterator[Path]:

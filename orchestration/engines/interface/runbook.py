@@ -76,7 +76,9 @@ class Policy:
         """The servers that do not share the zone of this one; a server without a zone is alone."""
         zone = self.zones[leader]
         return tuple(
-            name for name, at in self.zones.items() if name != leader and (at != zone or not at)
+            name
+            for name, node_zone in self.zones.items()
+            if name != leader and (node_zone != zone or not node_zone)
         )
 
     def wait_of(self, leader: str) -> Wait:

@@ -164,14 +164,14 @@ def is_on_cluster_network(control: NodeClient, url: str) -> bool:
     URLs is not enough, because one address can have many names.
     """
     with suppress(ClusterError):
-        here = control.status(url, timeout_s=PROBE_TIMEOUT_S)
-        advertised = here.get("url")
+        given_status = control.status(url, timeout_s=PROBE_TIMEOUT_S)
+        advertised = given_status.get("url")
         if not isinstance(advertised, str):
             return False
         if endpoint(advertised) == endpoint(url):
             return True
-        there = control.status(advertised, timeout_s=PROBE_TIMEOUT_S)
-        return there.get("incarnation") == here.get("incarnation")
+        advertised_status = control.status(advertised, timeout_s=PROBE_TIMEOUT_S)
+        return advertised_status.get("incarnation") == given_status.get("incarnation")
     return False
 
 

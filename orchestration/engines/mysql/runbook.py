@@ -55,14 +55,14 @@ def _shared_settings(policy: Policy, dialect: Dialect) -> dict[str, str]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    seen = policy.now.settings
-    if other := other_replication(seen):
+    current_settings = policy.now.settings
+    if other := other_replication(current_settings):
         return Runbook(title=f"Keep {other}", now=f"The cluster uses {other}.", configuration=())
-    dialect = dialect_seen(seen) if seen else dialect_of(policy.engine)
+    dialect = dialect_seen(current_settings) if current_settings else dialect_of(policy.engine)
     if not policy.k:
         return _asynchronous(policy, dialect)
     source = policy.engine.leader_noun
-    planned = seen | _shared_settings(policy, dialect)
+    planned = current_settings | _shared_settings(policy, dialect)
     return Runbook(
         title=_title(policy),
         now=_now(policy, dialect),
@@ -300,8 +300,8 @@ def _undo(policy: Policy, dialect: Dialect) -> Iterator[Step]:
                 f"{policy.engine.leader_noun} by then."
             )
         return
-    seen = [reading.settings for reading in policy.readings if reading.settings]
-    different = [settings for settings in seen if configured_k(settings) != policy.k]
+    observed_settings = [reading.settings for reading in policy.readings if reading.settings]
+    different = [settings for settings in observed_settings if configured_k(settings) != policy.k]
     if not different:
         return
     before = different[-1]
@@ -316,11 +316,11 @@ def _undo(policy: Policy, dialect: Dialect) -> Iterator[Step]:
 def _failover(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
     source, keyword = policy.engine.leader_noun, dialect.keyword
     if dialect.is_mariadb:
-        how = "repeat this until the last result equals `Gtid_IO_Pos` in the status"
+        instruction = "repeat this until the last result equals `Gtid_IO_Pos` in the status"
         catch_up = "SHOW SLAVE STATUS;\nSELECT @@gtid_slave_pos;"
         repoint = "CHANGE MASTER TO MASTER_HOST = 'NEW_HOST', MASTER_PORT = NEW_PORT;"
     else:
-        how = "have it apply everything that it has received"
+        instruction = "have it apply everything that it has received"
         catch_up = (
             "SELECT WAIT_FOR_EXECUTED_GTID_SET(RECEIVED_TRANSACTION_SET)\n"
             "  FROM performance_schema.replication_connection_status;\n"
@@ -334,7 +334,7 @@ def _failover(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
         fence_old_leader(policy),
         Step(
             f"{reach_followers(policy)} These steps require GTIDs, and replicas that log what they "
-            f"apply. On each reachable replica, without restarting it, {how}.",
+            f"apply. On each reachable replica, without restarting it, {instruction}.",
             f"STOP {keyword} IO_THREAD;\n{catch_up}",
             "sql",
         ),

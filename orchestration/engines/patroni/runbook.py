@@ -93,7 +93,7 @@ def _settled_readings(policy: Policy) -> list[Reading]:
     It lowers k while a standby is missing, and lists one that has rejoined only in a later cycle.
     """
     initial = policy.initial_readings or policy.readings
-    complete = [seen for seen in initial if (seen.followers or 0) >= policy.followers]
+    complete = [reading for reading in initial if (reading.followers or 0) >= policy.followers]
     return [Reading.of(revealed) for revealed in complete or initial]
 
 

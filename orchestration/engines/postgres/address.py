@@ -276,21 +276,30 @@ def _is_host(host: str) -> bool:
 
 
 def _url_of(parameters: Mapping[str, str]) -> str:
-    rest = dict(parameters)
-    user = f"{quote(rest.pop('user'), safe='')}@" if rest.get("user") else ""
-    path = f"/{quote(rest.pop('dbname'), safe='')}" if rest.get("dbname") else ""
-    hosts, ports = rest.get("host", "").split(","), rest.get("port", "").split(",")
+    other_parameters = dict(parameters)
+    user = (
+        f"{quote(other_parameters.pop('user'), safe='')}@" if other_parameters.get("user") else ""
+    )
+    path = (
+        f"/{quote(other_parameters.pop('dbname'), safe='')}"
+        if other_parameters.get("dbname")
+        else ""
+    )
+    hosts, ports = (
+        other_parameters.get("host", "").split(","),
+        other_parameters.get("port", "").split(","),
+    )
     servers = []
     # A list of hosts in this part of a URL would override PGPORT, even without ports.
-    if all(hosts) and (len(hosts) == 1 or rest.get("port")):
-        del rest["host"]
-        rest.pop("port", None)
+    if all(hosts) and (len(hosts) == 1 or other_parameters.get("port")):
+        del other_parameters["host"]
+        other_parameters.pop("port", None)
         ports = ports * len(hosts) if len(ports) == 1 else ports
         for host, port in zip(hosts, ports, strict=True):
             is_ipv6 = re.fullmatch(r"[\da-fA-F.]*:[\da-fA-F:.]+", host)
             name = f"[{host}]" if is_ipv6 else quote(host, safe="")
             servers.append(f"{name}:{port}" if port else name)
-    return f"postgresql://{user}{','.join(servers)}{path}{_query_of(rest)}"
+    return f"postgresql://{user}{','.join(servers)}{path}{_query_of(other_parameters)}"
 
 
 def _query_of(parameters: Mapping[str, str]) -> str:

@@ -138,14 +138,14 @@ def _after_failover(change: Change) -> str:
 def _names(change: Change) -> tuple[str, ...]:
     """Prefer the wildcard, because we cannot know under which name the primary will rejoin."""
     policy = change.policy
-    seen = [name for reading in change.readings for name in reading.standbys]
-    if not seen or policy.zones:
+    standby_names = [name for reading in change.readings for name in reading.standbys]
+    if not standby_names or policy.zones:
         return policy.names
     has_others = policy.left_out or any(reading.other_receivers for reading in change.readings)
     # With FIRST, the order of the names matters.
     if not has_others and policy.setting("synchronous_standbys") == "ANY":
         return _EVERY_RECEIVER
-    return tuple(name for name in dict.fromkeys(seen) if name not in policy.left_out)
+    return tuple(name for name in dict.fromkeys(standby_names) if name not in policy.left_out)
 
 
 def _configuration(change: Change) -> Iterator[Step]:

@@ -39,10 +39,10 @@ class ResultsError(Exception):
 def pooled_names(counts: Mapping[str, int]) -> dict[str, list[str]]:
     """For each name that a result keeps, the names that it stands for."""
     by_frequency = sorted(counts.keys() - {OTHER_REQUESTS}, key=lambda name: (-counts[name], name))
-    kept = set(by_frequency[:MAX_REQUEST_NAMES])
+    kept_names = set(by_frequency[:MAX_REQUEST_NAMES])
     pools: dict[str, list[str]] = {}
     for name in counts:
-        pools.setdefault(name if name in kept else OTHER_REQUESTS, []).append(name)
+        pools.setdefault(name if name in kept_names else OTHER_REQUESTS, []).append(name)
     return pools
 
 
@@ -158,13 +158,13 @@ class TrialResult:
             counts.update({name: result.completed for name, result in part.operations.items()})
         return cls(
             operations={
-                kept: OperationResult.merged(
+                pooled_name: OperationResult.merged(
                     part.operations[name]
                     for part in parts
                     for name in names
                     if name in part.operations
                 )
-                for kept, names in sorted(pooled_names(counts).items())
+                for pooled_name, names in sorted(pooled_names(counts).items())
             },
             offered=sum(part.offered for part in parts),
             dropped=sum(part.dropped for part in parts),

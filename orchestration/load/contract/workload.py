@@ -259,7 +259,9 @@ def sent_arrivals(
     first = 0
     for number in (*dropped, due):
         if first < number:
-            start, stop = (share.index + own * share.count for own in (first, number))
+            start, stop = (
+                share.index + local_number * share.count for local_number in (first, number)
+            )
             ranges.append((start, stop, share.count))
         first = number + 1
     return tuple(ranges)

@@ -123,9 +123,11 @@ class PostgresDriver(PollableDriver[Login]):
     def _url_of(self, host: str, port: str) -> str:
         # Explicit values also override those of a service file and of PG* variables.
         parameters = self._parameters | {"hostaddr": "", "target_session_attrs": "any"}
-        rest = {name: value for name, value in parameters.items() if name not in {"host", "port"}}
+        other_parameters = {
+            name: value for name, value in parameters.items() if name not in {"host", "port"}
+        }
         server = f"{quote(host, safe='')}:{quote(port, safe='')}"
-        return f"postgresql://{server}?{urlencode(rest, quote_via=quote)}"
+        return f"postgresql://{server}?{urlencode(other_parameters, quote_via=quote)}"
 
     def close(self) -> None:
         self._is_closed.set()

@@ -49,20 +49,20 @@ def add_options(
     # Not in an argument group: Locust's form leaves out groups.
     for name, setting in SETTINGS.items():
         metadata = setting.metadata
-        more: dict[str, Any] = {"type": _checked(name, setting)}
+        keywords: dict[str, Any] = {"type": _checked(name, setting)}
         if "choices" in metadata:
-            more["choices"] = list(metadata["choices"])
+            keywords["choices"] = list(metadata["choices"])
         parser.add_argument(
             metadata["option"],
             default=plan_defaults[metadata["option"]],
             help=metadata["help"],
             include_in_web_ui=name in FORM_FIELDS - {*left_out},
-            **more,
+            **keywords,
         )
         for old in (old for old, new in renamed.LOAD_SETTINGS.items() if new == name):
-            more |= {"dest": name, "action": _OldName, "include_in_web_ui": False}
+            keywords |= {"dest": name, "action": _OldName, "include_in_web_ui": False}
             hidden = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
-            parser.add_argument(renamed.option_of(old), **hidden, **more)
+            parser.add_argument(renamed.option_of(old), **hidden, **keywords)
     # The form must not set the next two: a request could import any module, or write anywhere.
     parser.add_argument(
         "--engine",

@@ -215,8 +215,8 @@ class Recorder:
         }
         return TrialResult(
             operations={
-                kept: _result_of([self._measured[name] for name in names])
-                for kept, names in pooled_names(counts).items()
+                pooled_name: _result_of([self._measured[name] for name in names])
+                for pooled_name, names in pooled_names(counts).items()
             },
             offered=self._completed + self._dropped + sum(still_open),
             dropped=self._dropped,
