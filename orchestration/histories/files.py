@@ -153,7 +153,8 @@ _NO_UTF8 = "the file is not valid UTF-8. Convert it to UTF-8"
 # --------------------------------------------------------------------------------------------------
 # JSON: an object for each operation, or for each of Jepsen's events.
 
-_JOINT = re.compile(rb"\}\s*\]\s*\[\s*\{")
+# Strings are matched too, so that brackets inside them stay as they are.
+_STRING_OR_JOINT = re.compile(rb'("[^"\\]*+(?:\\.[^"\\]*+)*+"?)|\}\s*\]\s*\[\s*\{')
 _SAMPLE = 1000
 _FIELDS = {field.encode_name: field for field in msgspec.structs.fields(Operation)}
 _VALUE = "a string, an integer or null"
@@ -185,7 +186,7 @@ def _elements(data: bytes) -> list[msgspec.Raw]:
     try:
         return decode(data)
     except msgspec.DecodeError:
-        joined = _JOINT.sub(b"},{", data)
+        joined = _STRING_OR_JOINT.sub(lambda match: match[1] or b"},{", data)
     try:
         return decode(joined)
     except msgspec.DecodeError:

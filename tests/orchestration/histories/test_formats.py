@@ -204,6 +204,11 @@ def test_format_is_detected_from_content(data, expected, tmp_path):
         assert read(path)[:2] == (expected, ())
 
 
+def test_appended_json_arrays_keep_the_brackets_in_their_strings():
+    history = [did("write", 'a "}][{" b', 0, 1)]
+    assert parse(msgspec.json.encode(history) * 2).operations == history * 2
+
+
 def test_appended_gzip_files_are_all_read(tmp_path):
     """As `cat client*.gz` makes them."""
     (tmp_path / "a").write_bytes(gzip.compress(LINES + b"\n") * 2)
