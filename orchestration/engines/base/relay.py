@@ -73,12 +73,15 @@ class Link:
         self._random = random.Random(seed)  # noqa: S311 - delays, no secrets
         self._shares, self._times_ms = zip(*points, strict=True)
         self._open: list[socket.socket] = []
+        # Guards `_target` and `_open`, so that no connection to an earlier target is added.
+        self._lock = threading.Lock()
         _listen(port, self._connect)
 
     def point(self, target: int) -> None:
         """Send connections to this port from now on, and close existing ones."""
-        self._target = target
-        connections, self._open = self._open, []
+        with self._lock:
+            self._target = target
+            connections, self._open = self._open, []
         for connection in connections:
             _close(connection)
 
@@ -93,8 +96,13 @@ class Link:
         )
 
     def _connect(self, near: socket.socket) -> None:
-        far = socket.create_connection((HOST, self._target))
-        self._open += [near, far]
+        target = self._target
+        far = socket.create_connection((HOST, target))
+        with self._lock:
+            if target != self._target:
+                far.close()
+                raise ConnectionRefusedError
+            self._open += [near, far]
         _join(near, far, (lambda: self.ack_ms) if self.ack_ms else None, self.draw_ms)
 
 

@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from orchestration.engines.base.delayed_links import DelayedLinks
+from orchestration.engines.base.relay import Link
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from tests.orchestration.clusters import described
@@ -156,3 +157,19 @@ def test_a_member_that_is_partitioned_neither_calls_nor_is_called(tmp_path):
         assert [call(*ends)[0] >= 0 for ends in pairs] == [False, False, False, True, True]
         relay.request("cut", 1, False)
         assert call(1, 0)[0] >= 0
+
+
+def test_connection_that_began_before_a_redirect_does_not_reach_the_old_leader(monkeypatch):
+    monkeypatch.setattr("orchestration.engines.base.relay._listen", lambda *_: 0)
+    link = Link(0, [(0.0, 0.0), (1.0, 0.0)], ack_ms=0.0, seed=7)
+    connect = socket.create_connection
+
+    def connect_during_redirect(address):
+        link.point(0)
+        return connect(address)
+
+    monkeypatch.setattr(socket, "create_connection", connect_during_redirect)
+    with leader(b"old") as port, socket.socket() as follower:
+        link.point(port)
+        with pytest.raises(ConnectionRefusedError):
+            link._connect(follower)
