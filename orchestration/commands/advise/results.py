@@ -362,7 +362,7 @@ def _fault_warnings(runs: Sequence[ChaosSummary]) -> list[str]:
         if (unusual := unusual_options(summary))
     ]
     warnings += [
-        f"{summary.engine}: k={outcome.k} lost no acknowledged write, but {outcome.why[0]}."
+        f"{summary.engine}: k={outcome.k} lost none of the checked writes, but {outcome.why[0]}."
         for summary in runs
         for outcome in summary.outcomes
         if has_only_stale_reads(outcome)

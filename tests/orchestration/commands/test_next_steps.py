@@ -163,22 +163,29 @@ def test_a_search_on_busy_cores_suggests_no_command():
 
 
 @pytest.mark.parametrize(
-    ("cores", "processes", "generator_share", "helps"),
-    [(8, 1, 0.99, os.name != "nt"), (2, 1, 0.99, False), (8, 4, 0.99, False), (8, 1, 0.1, False)],
+    ("cores", "busy_cores", "processes", "generator_share", "suggested"),
+    [
+        (8, 1.7, 1, 0.99, 4),
+        (2, 1.05, 1, 0.99, 2),
+        (2, 1.7, 1, 0.99, None),
+        (8, 1.7, 4, 0.99, None),
+        (8, 1.7, 1, 0.1, None),
+    ],
 )
 def test_more_processes_need_a_busy_generator_and_idle_cores(
-    tmp_path, cores, processes, generator_share, helps
+    tmp_path, *, cores, busy_cores, processes, generator_share, suggested
 ):
     goal = simulated_search.goal([0])
     use = {
         "processes": processes,
         "generator_cpu_share": generator_share,
-        "machine": {"busy": 1.5 / cores},
+        "machine": {"busy": busy_cores / cores},
     }
     rows = simulated_search.rows(goal, {0: simulated_search.limited(2_000, 500)})
     manifest = {"machine": {"cores": cores}, "command": ["quorumeter", "saturate"]}
     folder = simulated_search.write_run(tmp_path, goal, [row | use for row in rows], **manifest)
-    expected = "quorumeter saturate --processes 4" if helps else None
+    helps = suggested and os.name != "nt"
+    expected = f"quorumeter saturate --processes {suggested}" if helps else None
     assert search_page(folder).next_command == expected
 
 

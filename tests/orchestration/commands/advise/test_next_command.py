@@ -5,9 +5,11 @@ import pytest
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.summary import Conditions
+from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.local_runs import KNOWN, measured
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_of
+from tests.orchestration.report.simulated import trial, write_run
 
 EVERY_K = "`quorumeter sweep --engine postgres --ack fsync --k 0-3`"
 
@@ -45,3 +47,16 @@ def test_drill_is_suggested_only_for_a_k_with_a_guarantee(require, has_drill):
     conditions = Conditions(**KNOWN | {"requirements": parse(require, "--require")})
     page = document(advise([measured()], [], conditions), "")
     assert bool(page.next_command) is has_drill
+
+
+@pytest.mark.parametrize(
+    ("trials", "remedy"), [(2, "--trials 5`"), (6, "--trials 20`"), (20, "cannot measure")]
+)
+def test_noisy_cost_leads_to_more_trials_at_most_twice(tmp_path, trials, remedy):
+    rows = [
+        trial(k, block, writes=100, delay_ms=(0, 1), cost_ms=(10, 50)[(k + block) % 2])
+        for block in range(trials)
+        for k in (0, 1)
+    ]
+    (warning,) = advise([read_run(write_run(tmp_path, rows))], [], Conditions(**KNOWN)).warnings
+    assert remedy in warning
