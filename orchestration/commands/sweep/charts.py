@@ -47,8 +47,8 @@ LONGEST_NAME = 24
 NAME_LINES = 4
 
 
-def _main_figure(run: Run, summary: Summary, subtitle: str) -> Figure:
-    title = "".join(span.text for span in spans(summary.title))
+def _main_figure(run: Run, summary: Summary, subtitle: str, title: str = "") -> Figure:
+    title = title or "".join(span.text for span in spans(summary.title))
     return report_charts.new_figure(
         title, subtitle, derived.footnote(run), report_charts.MAIN_SIZE_INCHES
     )
@@ -61,18 +61,18 @@ def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
     return f"{subtitle}."
 
 
-def draw_quorums(run: Run, summary: Summary) -> Figure:
+def draw_quorums(run: Run, summary: Summary, title: str = "") -> Figure:
     configurations = summary.configurations
     with report_charts.style():
-        figure = _main_figure(run, summary, _subtitle(run, configurations))
+        figure = _main_figure(run, summary, _subtitle(run, configurations), title)
         if not (panels := _panels(configurations)):
             return figure
         place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2, "wspace": 0.08}
         grid = figure.subplots(1, len(panels), sharey=True, squeeze=False, gridspec_kw=place)[0]
         _set_scale(grid[0], configurations)
         grid[0].set_ylabel("latency (ms)")
-        for axes, (title, group) in zip(grid, panels, strict=True):
-            axes.set_title(title, size=12, loc="left", pad=26)
+        for axes, (panel_title, group) in zip(grid, panels, strict=True):
+            axes.set_title(panel_title, size=12, loc="left", pad=26)
             _set_ks(axes, run, is_narrow=len(panels) > 1)
             _shade_zone(axes, run, has_label=axes is grid[0])
             ends = [

@@ -61,7 +61,9 @@ def document(run: Run, summary: Summary) -> Document:
         blocks.append(replace(table, heading=f"All {plural(noun)} together", caption="", look=""))
         table = requests.overview(configurations, main, noun)
         if main and any(request.shown_cost_ms for request in main.operations.values()):
-            blocks.append(chart)
+            # The headline is about one request, which this chart does not show.
+            title = chart.shows
+            blocks.append(replace(chart, draw=lambda: draw_quorums(run, summary, title)))
             chart = Chart(
                 name="added_latency",
                 shows=f"Added latency of each {noun}",
