@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
@@ -29,3 +30,9 @@ def page(document: Document) -> str:
 
 def text(document: Document) -> str:
     return media.render_markdown(document, has_charts=False)
+
+
+def assert_fits_screen(document):
+    """On a terminal of 80 by 24 characters, the answer leaves ten lines for its table."""
+    text = printed(replace(document, table=None), 80)
+    assert len(text.strip().splitlines()) <= 14, text

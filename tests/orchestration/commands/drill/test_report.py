@@ -2,7 +2,6 @@
 
 import json
 import re
-from dataclasses import replace
 from unittest.mock import patch
 from xml.etree import ElementTree as ET
 
@@ -19,6 +18,7 @@ from tests.orchestration.commands.drill import scripted
 from tests.orchestration.commands.drill.scripted import Incident, Simulation
 from tests.orchestration.report import media
 from tests.orchestration.report.junit_files import parse
+from tests.orchestration.report.media import assert_fits_screen
 from tests.orchestration.report.user_text import SHOWN, Parsed, markdown
 
 LOSS = Incident(lost_s=0.5)
@@ -50,7 +50,7 @@ def test_ordinary_answer_is_short_and_has_a_table_only_for_several_outages(tmp_p
     document = document_of(run)
     assert bool(document.table) == (outages > 1)
     assert document.chart.name == ("timeline" if outages else "visibility")
-    assert len(media.printed(replace(document, table=None), 80).split()) <= 100
+    assert_fits_screen(document)
     page = re.sub(r"(?s)<(style|script|table|details|svg)\b.*?</\1>", "", media.page(document))
     assert len(Parsed(page).text.split()) <= 350
 
@@ -76,7 +76,7 @@ def test_drill_passes_only_if_the_application_recovers(tmp_path, until_s, requir
     document = document_of(run)
     assert document.judgements[0].tone == tone
     if not code:
-        assert len(media.printed(replace(document, table=None), 80).split()) <= 100
+        assert_fits_screen(document)
 
 
 @pytest.mark.parametrize(

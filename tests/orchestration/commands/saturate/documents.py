@@ -1,20 +1,18 @@
 """Builds and checks the report of a search."""
 
 import re
-from dataclasses import replace
 from pathlib import Path
 
 from orchestration.commands.saturate import report as saturate_report
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from tests.orchestration.report import media
-from tests.orchestration.report.media import printed
+from tests.orchestration.report.media import assert_fits_screen
 
 EXAMPLE = Path(__file__).parents[4] / "reports" / "example"
 
 
 def assert_short(document):
-    """Check the words outside tables and folds, with the line that names the report."""
-    assert len(printed(replace(document, table=None), 80).split()) + 2 <= 80
+    assert_fits_screen(document)
     hidden = r"<(style|script|table|details)\b.*?</\1>|<.*?>"
     assert len(re.sub(hidden, " ", media.page(document), flags=re.DOTALL).split()) <= 350
 

@@ -1,7 +1,6 @@
 """What a sweep prints: latency by k, and a diagnostic only if something is wrong."""
 
 import re
-from dataclasses import replace
 
 import msgspec
 import pytest
@@ -11,7 +10,7 @@ from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import exit_code, summarise
 from tests.orchestration.commands.sweep.statuses import stamped
 from tests.orchestration.report import simulated, simulated_custom
-from tests.orchestration.report.media import page, printed
+from tests.orchestration.report.media import assert_fits_screen, page, printed
 
 BUSY = {"stamp": "machine-bound", "reason_code": "cpu_contention"}
 
@@ -26,7 +25,7 @@ def test_an_ordinary_sweep_is_brief(make_run, is_custom):
     run = make_run((simulated_custom if is_custom else simulated).sweep(), **manifest)
     report = document(run, summarise(run))
     assert report.warnings == []
-    assert len(printed(replace(report, table=None, check=None), 80).split()) <= 80
+    assert_fits_screen(report)
     hidden = r"(?s)<(details|table|style|script)\b.*?</\1>|<[^>]*>"
     assert len(re.sub(hidden, " ", page(report)).split()) <= 350
 
@@ -52,7 +51,7 @@ def test_a_distorted_sweep_at_a_low_rate_is_brief(make_run):
     rows = [row | (busy if row["k"] else {}) for row in simulated.sweep([0, 1], writes=100)]
     run = make_run(rows, command=["quorumeter", "sweep"], planned_trials=len(rows))
     report = document(run, summarise(run))
-    assert len(printed(replace(report, table=None, check=None), 80).split()) <= 80
+    assert_fits_screen(report)
 
 
 def test_a_risk_of_data_loss_is_printed(make_run):
