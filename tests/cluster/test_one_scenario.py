@@ -55,7 +55,9 @@ def test_one_scenario_drives_six_commands_and_advise_joins_the_runs(tool, tmp_pa
     assert [manifest["clusters"] for manifest in manifests] == [[stored]] * 3
     assert {manifest["status"] for manifest in manifests} == {"complete"}
     advice = printed("advise", "--out", out)
-    assert (len(advice["runs"]), advice["warnings"]) == (3, [])
+    assert len(advice["runs"]) == 3
+    # One k gives no cost, but nothing may differ between the runs.
+    assert [text for text in advice["warnings"] if "The sweep has only k=1;" not in text] == []
 
     predictions = printed("predict", "--scenario", scenario)
     assert [row["last"] for row in predictions[1:]] == [
