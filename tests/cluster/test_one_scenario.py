@@ -49,15 +49,18 @@ def test_one_scenario_drives_six_commands_and_advise_joins_the_runs(tool, tmp_pa
         assert result.returncode in {0, 2, 99}, result.stderr  # such short runs decide little
         return json.loads(result.stdout)
 
-    for command in (["sweep"], ["saturate", *SHORT_SEARCH], ["chaos", "--kills", "1"]):
+    # Without the other k, advise would warn that it has no cost.
+    for command in (
+        ["sweep", "--k", "0-2"],
+        ["saturate", *SHORT_SEARCH],
+        ["chaos", "--kills", "1"],
+    ):
         printed(*command, "--scenario", scenario, "--out", out)
     manifests = [json.loads(path.read_text()) for path in out.glob("*/*/manifest.json")]
     assert [manifest["clusters"] for manifest in manifests] == [[stored]] * 3
     assert {manifest["status"] for manifest in manifests} == {"complete"}
     advice = printed("advise", "--out", out)
-    assert len(advice["runs"]) == 3
-    # One k gives no cost, but nothing may differ between the runs.
-    assert [text for text in advice["warnings"] if "The sweep has only k=1;" not in text] == []
+    assert (len(advice["runs"]), advice["warnings"]) == (3, [])
 
     predictions = printed("predict", "--scenario", scenario)
     assert [row["last"] for row in predictions[1:]] == [

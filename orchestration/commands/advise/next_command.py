@@ -92,11 +92,14 @@ class NextRuns(NamedTuple):
         return f"too few samples; {self._repeat_sweep('with longer trials', longer)}"
 
     def for_missing_k(self, sweep: Run) -> str:
-        """The cost of one k can depend on others, so only a sweep of all is sure to be enough."""
+        """The cost of one k can depend on others, so a local sweep is repeated with all of them.
+
+        On an existing cluster, a k that its owner has not chosen could lose or block writes.
+        """
         engine = engine_of(sweep.manifest)
-        quorums: Sequence[int] = engine.quorums(sweep.manifest.followers, [self.ack])
-        if engine.axis == "size":
-            quorums = self.quorums
+        if sweep.manifest.cluster.attached or engine.axis == "size":
+            return self._repeat_sweep("with this k", self._select(self.quorums))
+        quorums = engine.quorums(sweep.manifest.followers, [self.ack])
         return self._repeat_sweep("with every k", self._select(quorums))
 
     def for_narrower_interval(self, latency: Configuration, *, otherwise: str = TOO_NEAR) -> str:

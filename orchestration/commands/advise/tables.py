@@ -70,8 +70,8 @@ EVIDENCE = (
     "no reachable node is guaranteed to have every acknowledged write."
 )
 FAILOVERS = (
-    "Writes lost are counted per failover that lost data, and downtime is a median. In a split "
-    "brain, the partitioned leader keeps acknowledging writes, which are lost."
+    "Writes lost are estimated from the checked writes, per failover that lost data. Downtime is a "
+    "median. In a split brain, the partitioned leader keeps acknowledging writes, which are lost."
 )
 # A lower bound below this fraction of the upper one is omitted: "at most 0.1", not "0.0004 to 0.1".
 LEAST_SHOWN: Final = 0.005

@@ -1,15 +1,21 @@
 """A run that `advise` suggests measures the k that is missing."""
 
+from dataclasses import replace
+
+import msgspec
 import pytest
 
+from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.selection import select
 from orchestration.commands.advise.summary import Conditions
+from orchestration.engines.interface.spec import Attached
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.local_runs import KNOWN, measured
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_of
-from tests.orchestration.report.simulated import trial, write_run
+from tests.orchestration.report.simulated import sweep, trial, write_run
 
 EVERY_K = "`quorumeter sweep --engine postgres --ack fsync --k 0-3`"
 
@@ -60,3 +66,10 @@ def test_noisy_cost_leads_to_more_trials_at_most_twice(tmp_path, trials, remedy)
     ]
     (warning,) = advise([read_run(write_run(tmp_path, rows))], [], Conditions(**KNOWN)).warnings
     assert remedy in warning
+
+
+def test_sweep_of_an_existing_cluster_gets_no_k_that_its_owner_did_not_use(tmp_path):
+    spec = replace(measured().manifest.cluster, location=Attached("http://127.0.0.1:8000"))
+    run = read_run(write_run(tmp_path, sweep([1]), clusters=msgspec.to_builtins([spec])))
+    (subject,) = select({tmp_path: run}, is_named=True).subjects
+    assert NextRuns("memory", [1, 2], subject, "").for_latency(None).endswith(" --k 1-2`")
