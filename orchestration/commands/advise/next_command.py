@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import UNKNOWN, Advice, Option
 from orchestration.commands.chaos.results import counting_condition
@@ -65,7 +66,7 @@ class NextRuns(NamedTuple):
                     f"too few faults occurred {counting_condition(is_aimed=run.is_aimed)}; {remedy}"
                 )
         untested = sorted({k} | ({*self.quorums} - {*tested}))
-        return f"failovers were not tested; {self._run('chaos', untested, {})}"
+        return f"failovers were not tested; {self._run('chaos', untested, self._same_faults())}"
 
     def for_latency(self, latency: Configuration | None, statistic: str = "mean") -> str:
         run = self.sweep
@@ -128,6 +129,13 @@ class NextRuns(NamedTuple):
         command = repeatable(run.manifest.command, "saturate")
         changes = self._select(quorums) | start
         return repeat("Repeat the search from this rate", command, changes).as_clause()
+
+    def _same_faults(self) -> dict[str, object]:
+        """With milder faults than the other k had, a k would look safer than it is."""
+        for run in self.subject.chaos:
+            if not unusual_options(run):
+                return {"--faults": shell.value_of(run.command, "--faults")}
+        return {}
 
     def _repeat_sweep(self, how: str, changes: Mapping[str, object]) -> str:
         command = None

@@ -8,12 +8,12 @@ import pytest
 from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.selection import select
+from orchestration.commands.advise.selection import Subject, select
 from orchestration.commands.advise.summary import Conditions
 from orchestration.engines.interface.spec import Attached
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.advise.local_runs import KNOWN, measured
+from tests.orchestration.commands.advise.local_runs import KNOWN, losses, measured
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_of
 from tests.orchestration.report.simulated import sweep, trial, write_run
 
@@ -73,3 +73,16 @@ def test_sweep_of_an_existing_cluster_gets_no_k_that_its_owner_did_not_use(tmp_p
     run = read_run(write_run(tmp_path, sweep([1]), clusters=msgspec.to_builtins([spec])))
     (subject,) = select({tmp_path: run}, is_named=True).subjects
     assert NextRuns("memory", [1, 2], subject, "").for_latency(None).endswith(" --k 1-2`")
+
+
+@pytest.mark.parametrize("is_usual", [True, False])
+def test_untested_k_gets_the_faults_of_the_tested_ones(is_usual):
+    """Otherwise it could look safer than a k that was tested with the failure of a zone."""
+    tested = losses(3, is_aimed=not is_usual)
+    tested = msgspec.structs.replace(
+        tested, outcomes=tested.outcomes[:1], command=["quorumeter", "chaos", "--faults", "zone"]
+    )
+    subject = Subject("kv", cost=measured(), chaos=[tested])
+    clause = NextRuns("memory", range(4), subject, request="").for_failovers(1)
+    assert "--k 1-3" in clause
+    assert ("--faults zone" in clause) is is_usual
