@@ -31,8 +31,8 @@ _GZIP_PIECE_BYTES = 4096  # expands to at most 4 MiB
 CUT = "the file contains a truncated operation, which was skipped"
 
 
-def read_history(path: Path) -> list[Operation]:
-    return read(path).operations
+def read_history(path: str | Path) -> list[Operation]:
+    return read(Path(path)).operations
 
 
 def read(path: Path) -> History:
@@ -283,8 +283,9 @@ def _problem(record: bytes, error: ValueError) -> str:
     return f"is invalid, because {error}{unknown}"
 
 
-def write_history(path: Path, operations: Iterable[Operation]) -> None:
+def write_history(path: str | Path, operations: Iterable[Operation]) -> None:
     """Write a history: in Jepsen's format if the name has ``.edn``, gzipped if it ends in .gz."""
+    path = Path(path)
     if ".edn" in map(str.lower, path.suffixes):
         data = jepsen.format_history(operations).encode()
     else:

@@ -81,6 +81,12 @@ def test_history_survives_its_file(name, tmp_path):
     assert is_gzipped or (b'"schema"' in (tmp_path / name).read_bytes()) == name.endswith("jsonl")
 
 
+def test_path_may_be_a_string(tmp_path):
+    path = str(tmp_path / "a.edn.gz")
+    write_history(path, HISTORY)
+    assert read_history(path) == HISTORY
+
+
 GOOD = '{"process": 1, "kind": "read", "outcome": "ok", "start_ns": 1, "end_ns": 2}'
 
 
