@@ -86,11 +86,13 @@ def _remaining_trouble(app: ApplicationResult) -> str:
         return "requests still hang" if others else f"{code(first.name)} still hangs"
     worst = max(failing, key=lambda kind: kind.failing_share or 0.0)
     verb = "fail" if worst.errors else "hang"
-    text = f"{share(worst.failing_share)} of {code(worst.name)} {verb}"
+    name, affected = code(worst.name), share(worst.failing_share)
     if worst.failing_share == 1:
-        text = f"every {code(worst.name)} {verb}s"
-    elif worst.downtime_at_least_s:
-        text += f" after {seconds(worst.downtime_at_least_s)} without a success"
+        text = f"every {name} {verb}s"
+    elif down_s := worst.downtime_at_least_s:
+        text = f"{name} was down for at least {seconds(down_s)}, and {affected} still {verb}"
+    else:
+        text = f"{affected} of {name} {verb}"
     others = [kind for kind in app.kinds_in("failing", "hanging") if kind is not worst]
     if len(others) == 1:
         text += f"; {code(others[0].name)} is affected too"

@@ -8,9 +8,10 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from orchestration.cli.main import run
-from orchestration.commands.rehearsal import records, report, results
+from orchestration.commands.rehearsal import records, report, results, sentences
 from orchestration.load.contract.request_log import Response
 from orchestration.runner.index import find_runs
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
@@ -95,6 +96,23 @@ def test_outcome_diagnosis_and_exit_code(tmp_path, behavior, expected, text):
     assert (result.outcome, result.diagnosis, report.conclude(summary)[0]) == expected
     document = report.document(records.read(tmp_path), summary)
     assert text in " ".join([document.sentence, *map(str, document.warnings)])
+
+
+@pytest.mark.parametrize(
+    ("share", "down_s", "text"),
+    [
+        (1.0, 9.7, "every `POST /orders` fails"),
+        (0.56, 9.7, "`POST /orders` was down for at least 9.70 s, and 56% still fail"),
+        (0.56, 0.0, "56% of `POST /orders` fail"),
+    ],
+)
+def test_table_says_what_still_fails(tmp_path, share, down_s, text):
+    (result,) = results.read(save(tmp_path, {"read-only": STUCK})).faults
+    (kind,) = result.application.kinds
+    kind = replace(kind, failing_share=share, downtime_at_least_s=down_s)
+    application = replace(result.application, kinds=[kind])
+    result = replace(result, drill=replace(result.drill, application=application))
+    assert sentences.application_downtime(result) == f"did not recover: {text}"
 
 
 def test_report_has_a_timeline_and_test_cases_per_fault_and_is_listed_once(tmp_path):
