@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import textwrap
+from functools import cache
 from html import unescape
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,6 +21,7 @@ from orchestration.report.markup import code, fence, literal, printable, spans
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+    from jinja2 import Environment
     from rich.console import Console
 
     from orchestration.report.document import Block, Column, Document, Result, Tone
@@ -352,6 +354,11 @@ def _split_title(sentence: str) -> tuple[str, str]:
 
 def render_template(template: str, **values: object) -> str:
     """Return a page of ``templates``; it needs a ``name``. Values are escaped."""
+    return _templates().get_template(f"{template}.html.j2").render(values)
+
+
+@cache  # compiling a template takes longer than rendering it
+def _templates() -> Environment:
     from jinja2 import Environment, PackageLoader, StrictUndefined  # noqa: PLC0415 - slow import
 
     environment = Environment(
@@ -364,7 +371,7 @@ def render_template(template: str, **values: object) -> str:
     )
     environment.filters |= {"with_code": _with_code, "with_content": _with_content}
     environment.policies["json.dumps_function"] = lambda value, **_: encode(value).decode()
-    return environment.get_template(f"{template}.html.j2").render(values)
+    return environment
 
 
 def _with_code(text: str) -> Markup:
