@@ -6,6 +6,7 @@ fixtures that a test uses decide where it belongs; docs/testing.md has the rules
 
 import os
 import shutil
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,11 @@ MARKER_OF_FIXTURE = {
     "xprocess": "extended",
     "leader_url": "extended",
 }
+
+
+@cache
+def is_in_extended_folder(path):
+    return any(path.is_relative_to(TESTS / folder) for folder in EXTENDED_FOLDERS)
 
 
 def is_extended(item):
@@ -52,7 +58,7 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         for fixture in MARKER_OF_FIXTURE.keys() & set(item.fixturenames):
             item.add_marker(MARKER_OF_FIXTURE[fixture])
-        if any(item.path.is_relative_to(TESTS / folder) for folder in EXTENDED_FOLDERS):
+        if is_in_extended_folder(item.path):
             item.add_marker("extended")
     filters = [SUITES[name] for name in config.getoption("suite")]
     selected, deselected = [], []

@@ -1,4 +1,4 @@
-"""Texts that a user might pass as a value."""
+"""The sentences in the source code that a user may be shown."""
 
 import ast
 import re
@@ -13,29 +13,24 @@ SOURCES = [
 FILLED_IN = "7"
 
 
-def texts_of(source):
-    """The texts of a module that are sentences; docstrings are for its readers."""
-    tree = ast.parse(source)
-    parts = {
-        part
-        for node in ast.walk(tree)
-        for part in (
-            node.values
-            if isinstance(node, ast.JoinedStr)
-            else [node.value]
-            if isinstance(node, ast.Expr)
-            else []
-        )
-    }
-    for node in ast.walk(tree):
-        if node in parts:
-            continue
-        if isinstance(node, ast.JoinedStr):
-            values = (getattr(part, "value", None) for part in node.values)
-            yield "".join(value if isinstance(value, str) else FILLED_IN for value in values)
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str):
-            yield re.sub(r"\{[^}]*\}", FILLED_IN, node.value)
+def texts_of(node):
+    """The texts below a node of a syntax tree, except for docstrings."""
+    match node:
+        case ast.Expr(value=ast.Constant()):
+            return
+        case ast.Constant(value=str(text)):
+            yield re.sub(r"\{[^}]*\}", FILLED_IN, text)
+        case ast.JoinedStr(values=parts):
+            yield "".join(
+                part.value if isinstance(part, ast.Constant) else FILLED_IN for part in parts
+            )
+            for part in parts:
+                if isinstance(part, ast.FormattedValue):
+                    yield from texts_of(part)
+        case _:
+            for child in ast.iter_child_nodes(node):
+                yield from texts_of(child)
 
 
-FOUND = chain.from_iterable(texts_of(path.read_text("utf-8")) for path in SOURCES)
+FOUND = chain.from_iterable(texts_of(ast.parse(path.read_bytes())) for path in SOURCES)
 TEXTS = sorted({text for text in FOUND if " " in text})

@@ -56,7 +56,7 @@ def trial_of(operations, *, offered=10, ended_early=False):
 
 
 def shape(histogram):
-    return [histogram.get_total_count(), histogram.get_max_value(), *histogram.counts]
+    return [histogram.get_total_count(), histogram.get_max_value(), bytes(histogram.counts)]
 
 
 @given(latencies_ns)

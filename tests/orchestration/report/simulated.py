@@ -38,7 +38,7 @@ def waits_ms(
 def histogram_of(values_ms: Iterable[float]) -> HdrHistogram:
     """Return the recorder's histogram of these latencies."""
     histogram = new_histogram()
-    for value in values_ms:
+    for value in map(float, values_ms):  # rounding a number of NumPy is slow
         histogram.record_value(max(1, round(value * 1e6)))
     return histogram
 

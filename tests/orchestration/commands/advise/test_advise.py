@@ -395,6 +395,7 @@ SPECIAL: tuple[dict[str, Any], ...] = (
 )
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_run_with_too_few_faults_is_named_with_its_folder(tmp_path, capsys):
     write_run(tmp_path / "writes" / "1", sweep(range(4)))
     write_losses(tmp_path / "chaos" / "1", 3)
@@ -402,6 +403,7 @@ def test_run_with_too_few_faults_is_named_with_its_folder(tmp_path, capsys):
     assert f"--resume {tmp_path / 'chaos' / '1'} --kills 6" in capsys.readouterr().out
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_newest_usual_run_with_faults_is_joined(tmp_path, capsys):
     """A newer run that does not match the sweep, or used unusual faults, does not hide it."""
     write_run(tmp_path / "writes" / "1", sweep(range(4)))
@@ -412,6 +414,7 @@ def test_newest_usual_run_with_faults_is_joined(tmp_path, capsys):
     assert (advice_json["runs"][1:], advice_json["warnings"]) == (["1"], [])
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, capsys):
     """Those of nodes that acknowledge from elsewhere cannot be joined with others."""
     path = write_run(tmp_path / "writes" / "1", sweep(range(4)))
@@ -425,6 +428,7 @@ def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, ca
         advise([], [structs.replace(losses(3), outcomes=losses(3).outcomes[1:]), other], conditions)
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_newest_search_is_joined_unasked(tmp_path, capsys):
     """Like the newest sweep and chaos run; a search with other followers does not match."""
     write_run(tmp_path / "writes" / "1", sweep(range(4)))
@@ -439,6 +443,7 @@ def test_newest_search_is_joined_unasked(tmp_path, capsys):
     assert [option["k"] for option in options if option["sustained"]] == [1]
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_shipped_example_is_not_joined_with_runs_of_the_user(tmp_path, capsys):
     shutil.copytree(Path(__file__).parents[4] / "reports" / "example", tmp_path / "example")
     write_run(tmp_path / "writes" / "1", sweep(range(4)), followers=4)
@@ -770,6 +775,7 @@ def test_another_spelling_or_an_unknown_value_is_no_difference(tmp_path, of_swee
     assert warnings_of(tmp_path, of_sweep, of_chaos) == []
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_runs_that_are_skipped_are_named_with_the_reason(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_run(tmp_path / "writes" / "1", sweep(range(4)))

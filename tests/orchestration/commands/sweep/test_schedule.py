@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
-from unittest.mock import MagicMock
 
 import numpy as np
 import pytest
@@ -33,12 +33,22 @@ pytestmark = pytest.mark.usefixtures("no_charts")
 LATE = {"stamp": "generator-bound", "reason": "late"}
 
 
+class SilentProgress:
+    """A mock would record the calls, which takes longer than the schedule itself."""
+
+    def running(self, *_, **__):
+        return nullcontext()
+
+    def trial_ended(self, _trial, _row):
+        pass
+
+
 class Measured:
     """As much of a measurement as a schedule needs; a function decides each trial's result."""
 
     def __init__(self, scenario, outcome):
         self.scenario = scenario
-        self.progress = MagicMock()
+        self.progress = SilentProgress()
         self.pilot = None
         self.done: frozenset[PlannedTrial] = frozenset()
         self.repeats: Counter[PlannedTrial] = Counter()
@@ -55,12 +65,12 @@ class Measured:
         self.kept.append(row)
 
     def set_aside(self, trial, _row):
-        """Count it not."""
+        """The trial is discarded."""
         if trial.attempt != BURN_IN:
             self.repeats[trial] += 1
 
     def check_leader(self):
-        """It is well."""
+        """The leader never fails here."""
 
 
 def carried_out(scenario, outcome):
