@@ -31,7 +31,10 @@ def metrics_of(role, data_dir):
         node.start()
         families = list(NodeCollector(node).collect())
         await node.stop()
-        return {family.name + "_total" * (family.type == "counter") for family in families}
+        return {
+            f"{family.name}_total" if family.type == "counter" else family.name
+            for family in families
+        }
 
     return asyncio.run(collect())
 

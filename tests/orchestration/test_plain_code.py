@@ -57,11 +57,9 @@ def test_compressed_expression_is_found(source):
 
 
 def test_nothing_is_multiplied_by_a_condition_and_no_conditional_expression_is_nested():
-    paths = [
-        *ROOT.glob("orchestration/**/*.py"),
-        *ROOT.glob("locustfiles/**/*.py"),
-        ROOT / "noxfile.py",
-    ]
+    paths = [ROOT / "noxfile.py"]
+    for folder in ("docs", "kv_app", "locustfiles", "orchestration", "tests"):
+        paths += ROOT.glob(f"{folder}/**/*.py")
     places = [
         f"{path.relative_to(ROOT)}:{line}"
         for path in paths

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
 import numpy as np
 
 from orchestration.load.contract.plan import MIN_VALUE_BYTES, Arrivals
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -119,7 +120,7 @@ class Condition:
         if self.rate_per_s:
             load = f"{self.rate_per_s:,.0f}/s {self.arrivals}"
         else:
-            load = f"{self.users} client{'s' * (self.users != 1)}"
+            load = count(self.users, "client")
         stalls = f", stalls of {self.stall.length_ms:.0f} ms" if self.stall.share else ""
         hogs = f", hogs {self.hog_cores:.1f}" if self.hog_cores else ""
         return f"{load}, {self.value_bytes:,} B, {self.answers} {self.mean_ms:.2g} ms{stalls}{hogs}"

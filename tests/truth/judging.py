@@ -62,7 +62,12 @@ class Figure(NamedTuple):
         """Returns both values and any problem with them."""
         reported, true = ("-" if ms is None else f"{ms:.2f}" for ms in (self.said_ms, self.true_ms))
         late = " late" if self.is_late else ""
-        verdict = ("" if self.is_right else " FALSE") if self.is_quoted else " withheld"
+        if not self.is_quoted:
+            verdict = " withheld"
+        elif not self.is_right:
+            verdict = " FALSE"
+        else:
+            verdict = ""
         return f"{reported}/{true}{late}{verdict}"
 
 

@@ -141,7 +141,9 @@ def _is_listening(port: int) -> bool:
 def run_hogs(cores: float, log_path: Path) -> Iterator[None]:
     """Runs processes that use this many cores, as far as the scheduler allows."""
     whole, rest = int(cores), math.modf(cores)[0]
-    shares = [1.0] * whole + [rest] * (rest > 0)
+    shares = [1.0] * whole
+    if rest > 0:
+        shares.append(rest)
     marks = []
     try:
         for share in shares:

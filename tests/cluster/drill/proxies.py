@@ -84,7 +84,10 @@ def running_haproxy(backends, *, check=None, check_ports=None):
     """
     lines = [check] if check else []
     for port, check_port in zip(backends, check_ports or backends, strict=True):
-        lines.append(f"server {port} {HOST}:{port}" + f" check port {check_port}" * bool(check))
+        line = f"server {port} {HOST}:{port}"
+        if check:
+            line += f" check port {check_port}"
+        lines.append(line)
     with tempfile.TemporaryDirectory(prefix="haproxy-") as name:
         config = Path(name, "haproxy.cfg")
         proxy = HAProxy(*free_ports(1), tuple(backends), Path(name, "control"))

@@ -55,7 +55,9 @@ class Servers:
             common += ['save ""', "repl-diskless-sync-delay 0"]
         (folder / "server.conf").write_text("\n".join([*common, *settings, ""]))
         command = [self._require_server(engine), folder / "server.conf"]
-        server = Server(command + ["--sentinel"] * is_sentinel, folder, port)
+        if is_sentinel:
+            command.append("--sentinel")
+        server = Server(command, folder, port)
         self.stack.callback(server.crash)
         server.boot()
         return server

@@ -343,7 +343,9 @@ def interrupt_commit(servers, statement):
             if statement == "SHUTDOWN":
                 servers.restart_primary()
         wait_for(lambda: servers.numbers(probe.table, PRIMARY) == {1}, "the write to take effect")
-    return "acknowledged" if error is None else "failed" if error.is_definite else "unknown"
+    if error is None:
+        return "acknowledged"
+    return "failed" if error.is_definite else "unknown"
 
 
 def test_commit_whose_connection_is_killed_has_an_unknown_outcome(servers):

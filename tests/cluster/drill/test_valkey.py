@@ -182,7 +182,7 @@ def test_connections_that_stay_on_a_demoted_primary_fail_or_lose_writes(
         drill.wait_for_output("lost so far")
         assert drill.finish() == exit_code
     causes = [delay["cause"] for delay in drill.summary["delays"]]
-    assert causes == ["open_connections"] * (read_only == "yes")
+    assert causes == (["open_connections"] if read_only == "yes" else [])
 
 
 def test_reader_sees_a_replica_that_lags(servers, tmp_path):
@@ -290,7 +290,10 @@ def test_write_on_a_broken_connection_is_unknown_and_is_not_repeated(servers):
 @pytest.mark.parametrize("query", ["replicas=1", "replicas=1&wait=aof"])
 def test_write_with_too_few_acknowledgments_is_unknown(servers, monkeypatch, query):
     primary, replica = servers.pair(APP, "appendonly yes", "appendfsync always")
-    primary.ask(advice.VALKEY_WAIT_PRIVILEGES + "aof" * ("aof" in query))
+    privileges = advice.VALKEY_WAIT_PRIVILEGES
+    if "aof" in query:
+        privileges += "aof"  # +waitaof instead of +wait
+    primary.ask(privileges)
     session = servers.session(f"valkey://app@{primary.address}?{query}", SECRET)
     assert session.describe().replication == "synchronous"
     assert session.describe().revealed.quorum == 1

@@ -78,7 +78,8 @@ def test_who_misses_its_leader_tells_whoever_may_be_it_again_and_again(owner, *,
     finally:
         loop.close()
     recall = RemindLeader("c1", "n2", URLS)
-    assert peers.told[:4] == ([("http://n1:1", recall), ("http://n2:1", recall)] * 2) * is_told
+    two_rounds = [("http://n1:1", recall), ("http://n2:1", recall)] * 2
+    assert peers.told[:4] == (two_rounds if is_told else [])
 
 
 def test_recalls_go_on_after_what_nobody_foresaw(caplog):

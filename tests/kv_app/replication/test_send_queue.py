@@ -121,7 +121,7 @@ def test_congested_follower_is_sent_nothing_until_it_reads_again():
 
 def test_entries_leave_at_once_with_what_is_left_of_their_delays():
     """The commit position goes with them; without any delay the message is a plain batch."""
-    follower = Follower(lambda record: 5 * (record.entry.seq == 2))
+    follower = Follower(lambda record: 5 if record.entry.seq == 2 else 0)
     follower.push(make_record(1, kind=DelayKind.FIFO), make_record(2, kind=DelayKind.FIFO))
     follower.push(make_record(3))
     assert follower.frames == [

@@ -84,7 +84,7 @@ def test_restart_with_another_write_quorum_says_which_k_is_in_force(caplog, sett
         " WRITE_QUORUM=2 is ignored, because it applies only to a new cluster. Change k with "
         "POST /admin/quorum."
     )
-    assert line == "The leader accepts writes with k=0 in epoch 2." + message * is_told
+    assert line == "The leader accepts writes with k=0 in epoch 2." + (message if is_told else "")
 
 
 async def test_leader_that_waits_for_followers_says_why_each_is_not_connected(make_network):

@@ -55,7 +55,7 @@ def _responses_ms(store: Store, k: int, load: float, rng: np.random.Generator) -
     costs_ms = COST_MS * np.exp(load) * rng.lognormal(0, 0.4, store.writes)
     if rng.random() < DISTURBED_SHARE:
         is_hit = rng.random(store.writes) < rng.uniform(0.01, 0.05)
-        costs_ms += is_hit * rng.uniform(*PAUSE_MS)
+        costs_ms[is_hit] += rng.uniform(*PAUSE_MS)
     responses_ms: np.ndarray = store.slowness * (waits_ms + costs_ms)
     return responses_ms
 

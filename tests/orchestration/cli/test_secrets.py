@@ -54,7 +54,7 @@ UNRECOGNISED = [
     f"http://127.0.0.1:1/?token={MARKER}",
 ]
 URL_OPTIONS = [
-    [name, *parameter.opts[:1] * isinstance(parameter, click.Option)]
+    [name, parameter.opts[0]] if isinstance(parameter, click.Option) else [name]
     for name, command in cli.commands.items()
     for parameter in command.params
     if isinstance(parameter.type, options.Parsed) and parameter.type.name == "URL"

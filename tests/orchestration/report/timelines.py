@@ -9,7 +9,8 @@ def write_timeline(folder, seconds=3, *, has_p95=True):
         lines = ["t_s,and,so,on"]
         for at in (*range(1, seconds + 1), seconds + 0.1):
             ms = 10 * k + at
-            line = f"{at},9,9,{9 * (at != 2)},0,0,0,{ms},{3 * ms},{4 * ms}"
+            successes = 0 if at == 2 else 9
+            line = f"{at},9,9,{successes},0,0,0,{ms},{3 * ms},{4 * ms}"
             lines.append(f"{line},,{2 * ms}" if has_p95 else line)
         (trial := folder / "trials" / name).mkdir(parents=True)
         (trial / "timeline-0.csv").write_text("\n".join([*lines, ""]))

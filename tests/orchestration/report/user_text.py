@@ -59,7 +59,8 @@ class Parsed(HTMLParser):
         self.close()
 
     def handle_starttag(self, tag, attrs):  # noqa: ARG002 - as in the base class
-        self.tags += [tag] * (tag != "code")
+        if tag != "code":
+            self.tags.append(tag)
 
     def handle_data(self, data):
         self.text += "" if self.cdata_elem else data

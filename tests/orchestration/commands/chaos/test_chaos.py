@@ -386,7 +386,9 @@ def test_outage_is_the_longest_time_without_an_acknowledged_write():
 @pytest.mark.parametrize("whole_since_ms", [0, 600])
 def test_rate_before_a_fault_is_that_of_the_time_with_load(whole_since_ms):
     """Forecasts and yearly losses are scaled by it."""
-    ends_ms = [*[100] * bool(whole_since_ms), *range(700, 1_000, 2)]
+    ends_ms = list(range(700, 1_000, 2))
+    if whole_since_ms:
+        ends_ms.insert(0, 100)
     writes = Writes([write(end_ms - 5, end_ms) for end_ms in ends_ms])
     measured = writes.measure(lost_leader(1), whole_since_ms * MS)
     assert measured.writes_per_s == pytest.approx(500, rel=0.01)

@@ -58,8 +58,8 @@ def test_run_without_contradictions_has_no_picture_of_one():
 def test_writes_that_a_partitioned_leader_acknowledged_are_drawn_as_lost():
     """They are hatched until the promotion, only at k=0; the caption explains the delay."""
     faults = [
-        lost_leader(k=k, part=k, fault="isolate", led_ns=3_100 * MS, lost=["x"] * (k == 0))
-        for k in (0, 1)
+        lost_leader(k=k, part=k, fault="isolate", led_ns=3_100 * MS, lost=lost)
+        for k, lost in ((0, ["x"]), (1, []))
     ]
     parts = [cluster(k=k, part=k, timeline={"isolate": [100.0] * 59}) for k in (0, 1)]
     run = run_of(faults, *parts)

@@ -176,7 +176,7 @@ def test_stale_reads_beside_a_valid_verdict_are_explained():
     ],
 )
 def test_only_a_loss_without_a_guarantee_is_expected(lost_at, part_at_0, is_expected):
-    rounds = [lost_leader(k=k, part=k, lost=["once-a"] * (k in lost_at)) for k in range(3)]
+    rounds = [lost_leader(k=k, part=k, lost=["once-a"] if k in lost_at else []) for k in range(3)]
     parts = [cluster(k=0, **part_at_0), cluster(k=1, part=1), cluster(k=2, part=2)]
     run = planned(run_of(rounds, *parts), quorums="0-2")
     summary = summarise(run)

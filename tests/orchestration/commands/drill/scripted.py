@@ -218,11 +218,11 @@ class Simulation:
 def add_application(run, down_s, step_s=0.1):
     """Log a request of each name at each step. It fails between the two times of its name."""
     end_ns = max(attempt.end_ns for attempt in run.attempts())
-    lines = [
-        Response(name, at_ns - S // 100, at_ns, "http_500" * (ns(from_s) <= at_ns < ns(until_s)))
-        for at_ns in range(ns(step_s), end_ns, ns(step_s))
-        for name, (from_s, until_s) in down_s.items()
-    ]
+    lines = []
+    for at_ns in range(ns(step_s), end_ns, ns(step_s)):
+        for name, (from_s, until_s) in down_s.items():
+            error = "http_500" if ns(from_s) <= at_ns < ns(until_s) else ""
+            lines.append(Response(name, at_ns - S // 100, at_ns, error))
     run.requests_path.parent.mkdir()
     run.requests_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     return run

@@ -97,7 +97,9 @@ def test_error_long_after_the_recovery_is_not_part_of_the_downtime():
 
 @given(st.sets(st.integers(1, 99)))
 def test_rare_request_does_not_inflate_the_downtime(times_s):
-    rare = [response("b", at_s, "http_500" * (START_S <= at_s < RESUMED_S)) for at_s in times_s]
+    rare = [
+        response("b", at_s, "http_500" if START_S <= at_s < RESUMED_S else "") for at_s in times_s
+    ]
     result = result_of(*down("a", RESUMED_S), *rare)
     assert (result.downtime_s, result.is_broken) == (5.1, False)
 

@@ -44,7 +44,7 @@ def test_ordinary_answer_is_short_and_has_a_table_only_for_several_outages(tmp_p
     run = Simulation([Incident()] * outages).save(
         tmp_path,
         reads=READS,
-        require="downtime<30s and lost=0" * bool(outages),
+        require="downtime<30s and lost=0" if outages else "",
         replication="asynchronous",
     )
     document = document_of(run)

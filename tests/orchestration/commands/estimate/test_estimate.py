@@ -192,7 +192,11 @@ def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_
     """A wait of 6 ms allows 167 commits per second."""
     timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.006), [False])
     estimated_waits = estimate_costs(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
-    assert [warning in text for text in estimated_waits.warnings] == [True] * bool(warning)
+    if warning:
+        (text,) = estimated_waits.warnings
+        assert warning in text
+    else:
+        assert not estimated_waits.warnings
 
 
 @pytest.mark.parametrize(

@@ -54,10 +54,10 @@ def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, sto
     _, rates, shares, *_ = document.table.columns
     assert [text.lstrip("≥ ,0123456789") for text in rates.texts] == marks
     assert re.fullmatch(share, shares.texts[1])
-    assert [warning.mark for warning in document.warnings] == [
-        *filter(None, marks),
-        *"?" * all(marks),
-    ]
+    explained_marks = [mark for mark in marks if mark]
+    if all(marks):
+        explained_marks.append("?")
+    assert [warning.mark for warning in document.warnings] == explained_marks
     assert ("at least" in document.sentence) == bool(marks[1])
     assert ("%" in document.sentence) == (document.judgements[-1].tone == "good") == (not stores)
     diamonds = [line for line in document.chart.draw().axes[0].lines if line.get_marker() == "D"]

@@ -29,7 +29,7 @@ from tests.orchestration.report.simulated_custom import SHOP, Request, sweep, tr
 
 LOCAL, ATTACHED = {"delay_ms": (20.0, 20.0)}, {"round_trip_ms": 20.0}
 WORK_MS = np.linspace(100, 104, 400)
-STALL_MS = 30 * (np.arange(400) < 8)
+STALL_MS = np.where(np.arange(400) < 8, 30, 0)
 
 
 def row(k, latencies_ms, **fields):
@@ -42,7 +42,7 @@ def row(k, latencies_ms, **fields):
 @pytest.mark.parametrize("link", [LOCAL, ATTACHED])
 @pytest.mark.parametrize("writes", [0, 1, 20, 400])
 def test_one_waiting_write_among_reads_of_the_same_name_is_enough(link, writes):
-    waits_ms = 20 * (np.arange(400) < writes)
+    waits_ms = np.where(np.arange(400) < writes, 20, 0)
     rows = [row(0, WORK_MS, **link), row(1, WORK_MS + waits_ms, **link)]
     assert doubt_about_wait(rows) == (None if writes else "no-wait")
 

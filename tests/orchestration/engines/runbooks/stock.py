@@ -121,7 +121,7 @@ class SqlOnMysql(StockSql):
             f"bind_address = {HOST}",
             f"port = {port}",
             f"server_id = {index + 1}",
-            *["log_bin = binlog"] * (index == 0),
+            *(["log_bin = binlog"] if index == 0 else []),
             "skip_name_resolve = 1",
             *self.needs,
             *self.options,

@@ -43,7 +43,9 @@ def servers(require_server, tmp_path_factory):
                 f"tls-cert-file {files.server.certificate}\ntls-key-file {files.server.key}\n"
                 f"tls-ca-cert-file {files.ca}\nlogfile log\n{lines}\n"
             )
-            command = [program, path, *["--sentinel"] * (port == sentinel)]
+            command = [program, path]
+            if port == sentinel:
+                command.append("--sentinel")
             stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
         authority = path.with_name("Mixed-Case.pem")
         authority.write_bytes(files.ca.read_bytes())
