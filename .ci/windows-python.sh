@@ -53,10 +53,12 @@ __declspec(dllexport) BOOL ProcessPrng(PBYTE p, SIZE_T n) { return SystemFunctio
 BOOL WINAPI DllMain(HINSTANCE h, DWORD r, LPVOID x) { return TRUE; }
 C
 
+# Wine would ask its mount manager about each file that Python opens, which makes imports three
+# times slower. Without it, volumes merely have no serial number.
 cat >"$folder/wine" <<BASH
 #!/usr/bin/env bash
 export WINEPREFIX="$folder/prefix" WINEARCH=win64 WINEDEBUG=-all
-export WINEDLLOVERRIDES="mscoree,mshtml,winedbg.exe=d;ucrtbase=n,b"
+export WINEDLLOVERRIDES="mscoree,mshtml,winedbg.exe,mountmgr.sys=d;ucrtbase=n,b"
 unset DISPLAY
 exec wine "\$@"
 BASH
