@@ -45,6 +45,7 @@ def pytest_collection():
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)  # with the default, collections take 4% of the tests' CPU time
         gc.enable()
 
 
