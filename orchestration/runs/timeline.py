@@ -2,9 +2,8 @@
 
 import csv
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
-from itertools import chain
 from pathlib import Path
 
 from orchestration.load.contract.results import TimelineRow, TimelineTail, merged_row
@@ -41,11 +40,18 @@ def _in_order(trial: Path) -> list[tuple[str, float]]:
 
 
 def _rows(trial: Path) -> list[TimelineRow]:
-    """The rows of a trial: one for each second, merged from all load processes."""
+    """The rows of a trial. Those of several load processes are merged into one per second."""
     processes = [TimelineTail(path).new_rows() for path in sorted(trial.glob("timeline-*.csv"))]
     if len(processes) == 1:
         return processes[0]
     seconds: dict[int, list[TimelineRow]] = defaultdict(list)
-    for row in chain(*processes):
-        seconds[round(row.t_s)].append(row)
-    return [merged_row(seconds[second]) for second in sorted(seconds)]
+    in_flight: Counter[int] = Counter()
+    for rows in processes:
+        for row in rows:
+            seconds[round(row.t_s)].append(row)
+        # A process adds a row when it ends. If two share a second, the later has the current count.
+        in_flight.update({round(row.t_s): row.in_flight for row in rows})
+    return [
+        merged_row(seconds[second])._replace(in_flight=in_flight[second])
+        for second in sorted(seconds)
+    ]

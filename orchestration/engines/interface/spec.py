@@ -198,8 +198,9 @@ def _first_difference(name: str, pairs: list[tuple[str, str]]) -> list[Differenc
 
 def _delay_text(link: Link) -> str:
     """Return "1 to 3 ms", followed by whatever else sets the link's delays apart."""
-    text = f"{exact(link.min_ms)} to {exact(link.max_ms)} ms"
-    if quantiles := [f"p{exact(100 * share)} {exact(ms)}" for share, ms in link.delay_ms[1:-1]]:
+    (_, shortest_ms), *between, (_, longest_ms) = link.delay_ms
+    text = f"{exact(shortest_ms)} to {exact(longest_ms)} ms"
+    if quantiles := [f"p{exact(100 * share)} {exact(ms)}" for share, ms in between]:
         text += f" ({', '.join(quantiles)})"
     if link.ack_ms:
         text += f" plus {exact(link.ack_ms)} ms per acknowledgment"

@@ -257,7 +257,7 @@ class TimelineRow(NamedTuple):
 
 
 def merged_row(rows: Sequence[TimelineRow]) -> TimelineRow:
-    """Merges the rows of all processes for one second, for a live display.
+    """Merges the rows of all processes for one second.
 
     Percentiles are estimates: p50 is the mean weighted by successes, others the highest of a
     process. Exact ones come from the merged histograms at the end.

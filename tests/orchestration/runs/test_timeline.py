@@ -75,3 +75,11 @@ def test_seconds_of_several_processes_are_one(tmp_path):
     write(folder, 0, second(1.0, 3), second(2.0, 5))
     write(folder, 1, second(1.0, 4))
     assert [row["ok"] for row in gathered(tmp_path)] == ["7", "5"]
+
+
+def test_requests_in_flight_count_once_if_the_last_row_is_in_the_same_second(tmp_path):
+    folder = RunFolder(path=tmp_path, root=tmp_path).trial(PlannedTrial(block=0, k=1, seed=1))
+    rows = second(1.0, 5)._replace(in_flight=7), second(1.2, 1)._replace(in_flight=10)
+    for process in (0, 1):
+        write(folder, process, *rows)
+    assert [(row["ok"], row["in_flight"]) for row in gathered(tmp_path)] == [("12", "20")]
