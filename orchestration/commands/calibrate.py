@@ -64,7 +64,7 @@ class Calibration:
     def sweeps(self) -> list[SweepRequest]:
         """The sweeps; only their seeds differ."""
         draw = random.Random(self.seed)  # noqa: S311 - reproducible, no secret
-        # Below the root: a calibration must not become the root's latest run.
+        # In a subfolder, so that these sweeps do not become the latest run in `out`.
         request = replace(self.request, out=self.out / CALIBRATION_FOLDER)
         return [
             replace(request, seed=draw.randrange(limits.SEED.high + 1)) for _ in range(self.runs)

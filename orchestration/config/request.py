@@ -84,12 +84,13 @@ class SweepRequest:
         cluster_options = {name: options[name] for name in CLUSTER_FIELDS & options.keys()}
         custom_options = {name: options[name] for name in CUSTOM_FIELDS & options.keys()}
         others = _without(options, {*limits.LOAD, *cluster_options, *custom_options})
-        parts = {
+        parts: dict[str, Any] = {
             "cluster": ClusterRequest(**cluster_options),
             "custom": CustomRequest(**custom_options),
             "load": load,
         }
-        return cls(**{**parts, **others})
+        fields = parts | others  # a finished part, such as "cluster", replaces the one built here
+        return cls(**fields)
 
     def with_cluster(self, **changes: Any) -> Self:
         return replace(self, cluster=replace(self.cluster, **changes))
@@ -296,6 +297,9 @@ def to_scenario(
     rate_per_s = request.rate_per_s
     if rate_per_s is None and request.users is None:
         rate_per_s = DEFAULT_RATE_PER_S
+    load = dict(request.load)
+    if is_ycsb:
+        load.setdefault("value_bytes", YCSB_VALUE_BYTES)
     return Scenario(
         name=request.name or workload,
         workload=workload,
@@ -319,7 +323,7 @@ def to_scenario(
         is_pinned=bool(request.is_pinned),
         is_quick=request.is_quick,
         thresholds=request.thresholds,
-        **{**({"value_bytes": YCSB_VALUE_BYTES} if is_ycsb else {}), **request.load},
+        **load,
     )
 
 

@@ -131,7 +131,7 @@ class Launch:
             available_user_classes=dict(users),  # type: ignore[arg-type]
             available_user_tasks={name: user.tasks for name, user in users.items()},
         )
-        for settings in chain(*options.config_users or ()):
+        for settings in chain.from_iterable(options.config_users or ()):
             environment.update_user_class(settings)
         for user in environment.user_classes:
             _check_tasks(user, options.tags, options.exclude_tags, path)

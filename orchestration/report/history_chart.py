@@ -184,13 +184,14 @@ class _Picture:
 
     def _draw_bar(self, operation: Operation) -> None:
         if operation.key in self._keys:
-            rank = "key"
-            full = VERMILLION if operation.is_write else BLUE
+            emphasis = "key"
+            base_colour = VERMILLION if operation.is_write else BLUE
         else:
-            rank, full = "other", GREY
+            emphasis = "other"
+            base_colour = GREY
         if operation in self._witness:
-            rank = "witness"
-        colour = charts.faded(full, FADED[rank])
+            emphasis = "witness"
+        colour = charts.faded(base_colour, FADED[emphasis])
         line = self._lines[operation.process]
         left = self._step(operation.start_ns)
         right = (

@@ -245,15 +245,15 @@ def _guarantees(policy: Policy) -> Iterator[str]:
                 "fail together; name the zones in `--delay` to take that into account."
             )
         return
-    present, *followers = policy.zones
-    zone = literal(policy.zones[present])
-    neighbors = _followers(policy, policy.followers - len(policy.outside_zone_of(present)))
+    leader_name, *follower_names = policy.zones.keys()
+    zone = literal(policy.zones[leader_name])
+    neighbors = _followers(policy, policy.followers - len(policy.outside_zone_of(leader_name)))
     whole_zone = f"zone {zone}, which contains the {leader} and {neighbors}"
-    if not policy.survives_zone_of(present):
+    if not policy.survives_zone_of(leader_name):
         yield f"It can be lost in a failure of {whole_zone}."
         return
     yield f"It also survives the failure of {whole_zone}."
-    if exposed := [code(name) for name in followers if not policy.survives_zone_of(name)]:
+    if exposed := [code(name) for name in follower_names if not policy.survives_zone_of(name)]:
         yield f"That no longer holds after a failover to {series(exposed, 'or')}."
 
 

@@ -318,7 +318,10 @@ def _faults_table(run: ChaosRun) -> Table:
             Column("lost writes", [f"{len(fault.lost):,}" for fault in rounds]),
             Column("write downtime", [*map(_downtime, rounds)]),
             Column("time to promotion", [*map(_time_to_promotion, rounds)]),
-            words("counted", ["yes" if fault.counts or fault.lost else "no" for fault in rounds]),
+            words(
+                "counted",
+                ["yes" if fault.could_lose_write or fault.lost else "no" for fault in rounds],
+            ),
         ],
         caption="A fault counts if it lost data, or if it was completed and occurred "
         f"{results.counting_condition(is_aimed=run.manifest.plan.is_aimed)}.",

@@ -74,6 +74,7 @@ class Round(msgspec.Struct, kw_only=True):
     recent: int = 0
     outage_ms: float = 0.0
     aim_ms: float | None = None
+    """With ``--after-ack``, the time from the last acknowledgment to the fault."""
     is_refused: bool = False
     is_blocked: bool | None = None
     """Whether writes did not resume until the failed nodes were restored; None in older runs."""
@@ -84,10 +85,10 @@ class Round(msgspec.Struct, kw_only=True):
     """Whether the run stopped during this fault. Its losses count, but its times mean nothing."""
 
     @property
-    def counts(self) -> bool:
-        """Whether the fault could lose a write: some were in flight, and some just acknowledged.
+    def could_lose_write(self) -> bool:
+        """Whether some writes were in flight at the fault, and some had just been acknowledged.
 
-        With ``--after-ack``, it has to come within `MOST_AIM_MS` after an acknowledgment.
+        With ``--after-ack``, the fault has to come within `MOST_AIM_MS` after an acknowledgment.
         """
         if self.is_interrupted:
             return False
@@ -288,7 +289,7 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def counted_share(self) -> float:
-        """The fraction of the completed faults that counted; see `Round.counts`."""
+        """The fraction of the completed faults that counted; see `Round.could_lose_write`."""
         counted = max(self.faults, sum(outage.faults for outage in self.outages.values()))
         return counted / (counted + self.idle) if self.idle else 1.0
 
@@ -416,7 +417,7 @@ def _outcome_at(
 ) -> QuorumOutcome:
     # An interrupted fault can prove a loss, but cannot prove that there would have been none.
     rounds = [round_ for round_ in rounds if round_.lost or not round_.is_interrupted]
-    counted = [round_ for round_ in rounds if round_.counts or round_.lost]
+    counted = [round_ for round_ in rounds if round_.could_lose_write or round_.lost]
     failovers = [round_ for round_ in counted if round_.fault != SILENT_FOLLOWER or round_.lost]
     losing = [round_ for round_ in counted if round_.lost]
     unseen = sum(len(part.lost_unseen) for part in parts)
@@ -551,7 +552,7 @@ def fault_name(fault: str, engine: Engine) -> str:
 
 
 def counting_condition(*, is_aimed: bool) -> str:
-    """Return when a fault has to occur in order to be counted; see `Round.counts`."""
+    """Return when a fault has to occur in order to be counted; see `Round.could_lose_write`."""
     if is_aimed:
         return f"within {exact(MOST_AIM_MS)} ms of an acknowledgment"
     return "while writes were in flight"

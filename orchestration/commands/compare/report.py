@@ -16,7 +16,7 @@ from orchestration.commands.compare.results import (
     WORSE,
     MetricChange,
     Row,
-    largest_change,
+    most_important_change,
     percent,
 )
 from orchestration.findings import wording
@@ -123,13 +123,13 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
 
 
 def _main_rows(comparison: Comparison) -> list[Row]:
-    """Return the mean of each configuration, and its largest confirmed change."""
+    """Return the mean of each configuration, and its most important confirmed change."""
     rows = comparison.rows
-    largest = [
-        largest_change(row for row in rows if row.key == configuration.key)
+    changes = [
+        most_important_change(row for row in rows if row.key == configuration.key)
         for configuration in comparison.configurations
     ]
-    return [row for row in rows if (row.request, row.name) == ("", "mean") or row in largest]
+    return [row for row in rows if row.is_overall_mean or row in changes]
 
 
 def _columns(rows: Sequence[Row], runs: Mapping[str, Run]) -> list[Column]:

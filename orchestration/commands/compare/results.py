@@ -97,6 +97,10 @@ class Row(NamedTuple):
     name: str
     metric: MetricChange
 
+    @property
+    def is_overall_mean(self) -> bool:
+        return not self.request and self.name == "mean"
+
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     """What changed from BASE to NEW; written as ``comparison.json``."""
@@ -371,7 +375,7 @@ def percent(value: float, *, sign: bool = True) -> str:
     return f"{fixed(value, decimals, sign=sign)}%"
 
 
-def largest_change(rows: Iterable[Row]) -> Row | None:
+def most_important_change(rows: Iterable[Row]) -> Row | None:
     """Return the confirmed change that matters most: a regression, of a request, of a latency."""
     return max(
         (row for row in rows if row.metric.verdict in WORSE + BETTER),
@@ -393,7 +397,7 @@ def _headline(comparison: Comparison) -> Iterator[str]:
         yield "A regression cannot be ruled out, because valid results are missing."
     if not metrics:
         yield "No metric of NEW can be compared with BASE."
-    elif row := largest_change(comparison.rows):
+    elif row := most_important_change(comparison.rows):
         subject = metric_name(row.name)
         if row.name in STATISTICS:
             subject += " latency"

@@ -158,11 +158,12 @@ def _results(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]
 
 def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]:
     if manifest.replication:
-        # A managed service can replicate synchronously below the server, whatever its settings.
-        may_differ = manifest.replication == "asynchronous" and summary.outages and not summary.lost
-        caveat = " (a cloud provider may also replicate the disk)" if may_differ else ""
-        text = f"set to {manifest.replication} at the start{caveat}"
-        if summary.outages and manifest.replication != "asynchronous":
+        text = f"set to {manifest.replication} at the start"
+        if manifest.replication == "asynchronous":
+            if summary.outages and not summary.lost:
+                # A managed service can replicate below the server, whatever its settings.
+                text += " (a cloud provider may also replicate the disk)"
+        elif summary.outages:
             k = summary.outages[-1].k_after
             text += "; k not known at the end" if k is None else f"; k={k} at the end"
         yield Result("Replication", text)
@@ -186,7 +187,7 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
                 f"(95% upper bound: {share(summary.losing_share_at_most)})"
             )
         yield Result("Failovers", text)
-    elif summary.has_fault:
+    elif summary.has_fault:  # no failover was expected, and there was no outage
         yield Result("Primary", "did not change")
 
 

@@ -193,11 +193,11 @@ def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
 
     A run without any configuration has one case that says so.
     """
+    acks, quorums = run.manifest.settings.acks, run.manifest.settings.quorums
 
     def name(k: int, ack: str) -> str:
         return f"k={k}, {ack}" if len(acks) > 1 else f"k={k}"
 
-    acks, quorums = run.manifest.settings.acks, run.manifest.settings.quorums
     planned = [name(k, ack) for ack in acks or [""] for k in quorums]
     measured = {
         name(configuration.k, configuration.ack) for configuration in summary.configurations

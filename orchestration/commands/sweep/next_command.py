@@ -39,7 +39,8 @@ LEAST_RATE: Final = 30.0  # three MongoDB members keep two cores busy at 100/s
 RATE_CEILINGS: Final = (260.0, LEAST_RATE)
 USER_CEILINGS: Final = (4, 1)
 # The first or the last request of a schedule may fall outside the measured period.
-REQUESTS: Final = (SAMPLES_NEEDED["p99"] + 1, SAMPLES_NEEDED["p95"] + 1)
+P99_REQUESTS: Final = SAMPLES_NEEDED["p99"] + 1
+P95_REQUESTS: Final = SAMPLES_NEEDED["p95"] + 1
 CANNOT_MEASURE: Final = (
     "Unless other programs were running, this machine cannot measure this without distortion."
 )
@@ -85,9 +86,10 @@ def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, 
             return "with fewer users", {"--users": fewer[0]}
     elif lower := [rate for rate in RATE_CEILINGS if rate < (first.rate or math.inf)]:
         rate = min(lower[0], quiet_per_s)
-        needed_s = duration_at(rate, REQUESTS)
         if needs_p99 or run.manifest.settings.thresholds:
-            needed_s = max(REQUESTS) / rate
+            needed_s = P99_REQUESTS / rate
+        else:
+            needed_s = duration_at(rate, (P99_REQUESTS, P95_REQUESTS))  # p95 if p99 takes too long
         duration_s = math.ceil(max(needed_s, first.duration_s))
         change = "at a lower rate" if first.rate else "at a low rate instead of in a closed loop"
         return change, {"--rate": rate, "--duration": duration_s, "--users": None}

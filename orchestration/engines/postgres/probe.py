@@ -236,7 +236,8 @@ class PostgresSession:
     def _failure(
         self, cause: object, fallback: Symptom = Symptom.ERROR, *, is_definite: bool = False
     ) -> ProbeError:
-        """Keep only the first line, since the others have hints and the statement."""
+        """Return an error whose symptom follows from the cause's words, or else is `fallback`."""
+        # The other lines have hints and the statement.
         text = _PREAMBLE.sub("", str(cause).partition("\n")[0])
         symptoms = (symptom for words, symptom in _SYMPTOMS.items() if re.search(words, text))
         detail = f"{self._address}: {text}"

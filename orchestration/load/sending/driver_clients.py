@@ -36,13 +36,13 @@ class GreenletClient(Client):
         self._driver, self._token = driver, token
         self._followers: dict[str, Driver] = {}  # those that serve reads, by their target
         self._workers: list[Greenlet] = []
-        self._open: set[Exchange] = set()
+        self._unfinished: set[Exchange] = set()
         # The worker that became idle last gets the next request: its stack may still be in caches.
         self._idle: list[SimpleQueue[Callable[[], None]]] = []
         self._is_closed = False
 
     def unfinished(self) -> list[Exchange]:
-        return [*self._open]
+        return [*self._unfinished]
 
     def prepare(self, write_quorum: int | None) -> None:
         self._driver.prepare(write_quorum)
@@ -62,7 +62,7 @@ class GreenletClient(Client):
 
     def send(self, exchange: Exchange) -> None:
         self.in_flight += 1
-        self._open.add(exchange)
+        self._unfinished.add(exchange)
         self._hand_over(partial(self._carry_out_all, exchange))
         exchange.start_ns = now_ns()
         self._others.run()
@@ -91,7 +91,7 @@ class GreenletClient(Client):
         operation = exchange.begin()
         while operation is not None:
             operation = exchange.advance(self._carry_out(operation))
-        self._open.remove(exchange)
+        self._unfinished.remove(exchange)
         self._end(exchange, now_ns())
 
     def _carry_out(self, operation: Any) -> Any:
@@ -147,14 +147,14 @@ class PollingClient(GreenletClient):
             super().send(exchange)
             return
         self.in_flight += 1
-        self._open.add(exchange)
+        self._unfinished.add(exchange)
         exchange.start_ns = now_ns()
         self._continue(exchange, exchange.begin())
 
     def _continue(self, exchange: Exchange, operation: Any, arrived_ns: int = 0) -> None:
         """Sends the next operation of a request, or ends it if there is none."""
         if operation is None:
-            self._open.remove(exchange)
+            self._unfinished.remove(exchange)
             self._end(exchange, arrived_ns or now_ns())
             return
         try:
