@@ -367,8 +367,11 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def restore(self, setting: Mapping[str, str]) -> None:
         """Undo our change in one statement, unless the owner has changed the setting since."""
         value, file = self._value()
-        is_owners = value and MARK not in listed_names(value) and "file" in setting
-        if not file.endswith(AUTO_FILE) or is_owners:
+        # Our value for k=0 is empty, and the versions that recorded no file set no mark.
+        may_be_ours = not value or MARK in listed_names(value) or "file" not in setting
+        # If the run ended between ALTER SYSTEM and the reload, our value is only in the file.
+        may_be_pending = (value, file) == (setting[SETTING], setting.get("file"))
+        if not (may_be_pending or (may_be_ours and file.endswith(AUTO_FILE))):
             return
         self._set(_change_back(setting))
 

@@ -364,6 +364,30 @@ def test_owners_change_after_a_kill_stays(theirs):
 
 
 @pytest.mark.engines("postgres")
+def test_change_that_was_written_but_not_loaded_is_undone(theirs, monkeypatch):
+    """Otherwise the owner's next reload would turn synchronous replication off."""
+    in_files = "SELECT setting FROM pg_file_settings WHERE name = 'synchronous_standby_names'"
+    before, cluster = theirs._ask(theirs.leader_url, in_files), attached(theirs)
+    ask_server = cluster._ask
+
+    def fail_to_reload(url, query, *values):
+        if query == "SELECT pg_reload_conf()":
+            raise ClusterError("connection lost")
+        return ask_server(url, query, *values)
+
+    cluster.start()
+    try:
+        with monkeypatch.context() as patch:
+            patch.setattr(cluster, "_ask", fail_to_reload)
+            with pytest.raises(ClusterError, match="connection lost"):
+                cluster.set_quorum(0)
+        assert theirs._ask(theirs.leader_url, in_files) != before
+    finally:
+        cluster.stop()
+    assert theirs._ask(theirs.leader_url, in_files) == before
+
+
+@pytest.mark.engines("postgres")
 def test_replica_that_lags_is_not_a_mismatch(theirs, monkeypatch):
     """It will catch up."""
     monkeypatch.setattr("orchestration.engines.interface.replica_check.SETTLE_TIMEOUT_S", 0.1)
