@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.delayed_links import DelayedLinks
 from orchestration.engines.base.derived_status import observe
-from orchestration.engines.base.ownership import make_home, reachable, unprivileged
+from orchestration.engines.base.ownership import make_home, make_runnable, unprivileged
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
@@ -419,7 +419,7 @@ class LocalCluster(BaseCluster):
         self.program = find_program(self.engine.program)
         if self.context.data_dir is not None:
             self.home = make_home(self.context.data_dir / "servers", self.account)
-            self.program = reachable(self.program, self.account, self.home)
+            self.program = make_runnable(self.program, self.account, self.home)
         if self.spec.has_delays and self.spec.followers:
             with self.context.held():
                 self._links = DelayedLinks(self.spec, self.context, self.log_of("relay"))
@@ -569,7 +569,7 @@ class TooFewError(ClusterError):
         self.answering = answering
         self.finding = (
             f"{answering} of {count(followers, noun)} {'is' if answering == 1 else 'are'} "
-            f"reachable, but the promotion rule {rule} requires {required}"
+            f"make_runnable, but the promotion rule {rule} requires {required}"
         )
         super().__init__(
             f"Cannot promote a {noun}: {self.finding}. Restart the unreachable {plural(noun)}"

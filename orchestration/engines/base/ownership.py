@@ -70,14 +70,13 @@ def write_secret(path: Path, text: str, account: Account | None) -> Path:
     return path
 
 
-def reachable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
+def make_runnable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
     """The program, or a copy of its whole installation in ``home`` if the account cannot run it.
 
     The copy omits folders whose names are in ``without``.
     """
-    # Symbolic links are kept, because some programs depend on the name that they are invoked by.
-    if account is None or can_enter(program.parent, account):
-        return program
+    if account is None or _can_run(program, account):
+        return program  # not resolved, because some programs depend on the name of their link
     program = program.resolve()  # PREFIX/bin/NAME, which may need all of PREFIX
     prefix = program.parents[1]
     copy = Path(tempfile.mkdtemp(prefix="program-", dir=home))
@@ -88,10 +87,10 @@ def reachable(program: Path, account: Account | None, home: Path, *without: str)
     return copy / program.relative_to(prefix)
 
 
-def reachable_script(
+def make_runnable_script(
     script: Path, account: Account | None, home: Path
 ) -> tuple[list[str | Path], dict[str, str]]:
-    """The command and variables with which the account can run a `reachable` Python script.
+    """The command and variables with which the account can run a Python script that it can read.
 
     The script's first line names its interpreter, which may be in root's home, as with pyenv.
     """
@@ -101,14 +100,18 @@ def reachable_script(
     if account is None or named is None:
         return [script], {}
     python = Path(os.fsdecode(named[0]))
-    if can_enter(python.parent, account) and can_enter(python.resolve().parent, account):
+    if _can_run(python, account):
         return [script], {}
-    python = reachable(python.resolve(), account, home, "site-packages", "test")
+    python = make_runnable(python.resolve(), account, home, "site-packages", "test")
     packages = script.parents[1].glob("lib/python*/site-packages")
     return [python, script], {
         "PYTHONPATH": os.pathsep.join(map(str, packages)),
         "LD_LIBRARY_PATH": str(python.parents[1] / "lib"),
     }
+
+
+def _can_run(program: Path, account: Account) -> bool:
+    return can_enter(program.parent, account) and can_enter(program.resolve().parent, account)
 
 
 def _link_or_copy(source: str, target: str) -> None:

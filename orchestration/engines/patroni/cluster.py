@@ -15,7 +15,7 @@ import httpx
 import psutil
 
 from orchestration.engines.base.local import ElectingCluster
-from orchestration.engines.base.ownership import reachable, reachable_script, write_secret
+from orchestration.engines.base.ownership import make_runnable, make_runnable_script, write_secret
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
@@ -55,8 +55,8 @@ class PatroniCluster(PostgresServers, ElectingCluster):
     _etcd: processes.Child | None = None
 
     def launch(self, ports: Sequence[int]) -> None:
-        self._script, self._variables = reachable_script(self.program, self.account, self.home)
-        self._server = reachable(find_program(SERVER), self.account, self.home).resolve()
+        self._script, self._variables = make_runnable_script(self.program, self.account, self.home)
+        self._server = make_runnable(find_program(SERVER), self.account, self.home).resolve()
         self._api_ports = free_ports(len(ports))
         store = self._start_etcd()
         for index, port in enumerate(ports):

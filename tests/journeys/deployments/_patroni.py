@@ -43,9 +43,9 @@ class Patroni:
         self._home = ownership.make_home(folder / "home", self._account)
         cleanup.callback(shutil.rmtree, self._home, ignore_errors=True)
         self.links = cleanup.enter_context(closing(Links()))
-        script = ownership.reachable(program, self._account, self._home)
-        self._agent = ownership.reachable_script(script, self._account, self._home)
-        self._server = ownership.reachable(find_program(SERVER), self._account, self._home)
+        script = ownership.make_runnable(program, self._account, self._home)
+        self._agent = ownership.make_runnable_script(script, self._account, self._home)
+        self._server = ownership.make_runnable(find_program(SERVER), self._account, self._home)
         self._etcd_port, peer_port, *ports = free_ports(2 + 2 * size)
         self._ports, self._api_ports = ports[:size], ports[size:]
         hosts = ",".join(f"{HOST}:{port}" for port in self._ports)

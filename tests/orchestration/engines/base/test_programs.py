@@ -109,9 +109,11 @@ def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
         assert not home.is_relative_to(closed)
         assert stat.S_IMODE(home.stat().st_mode) == 0o700
         assert (home.stat().st_uid, home.stat().st_gid) == account
-        accessible = ownership.reachable(program, account, home)
+        accessible = ownership.make_runnable(program, account, home)
         assert accessible.is_relative_to(home)
         assert programs.version_of(accessible) == "1.2.3"
+        (link := home / "link").symlink_to(program)
+        assert not ownership.make_runnable(link, account, home).resolve().is_relative_to(closed)
     finally:
         shutil.rmtree(home)
     assert not home.exists()
@@ -135,7 +137,7 @@ def test_an_ordinary_user_runs_servers_as_they_are(tmp_path):
     home = ownership.make_home(tmp_path / "data" / "servers", None)
     program = make_program(tmp_path / "bin" / "serve-it")
     assert home == tmp_path / "data" / "servers"
-    assert ownership.reachable(program, None, home) == program
+    assert ownership.make_runnable(program, None, home) == program
 
 
 def test_an_installation_without_a_tool_is_passed_over(tmp_path):
