@@ -209,7 +209,10 @@ def at_quorum(result: TrialResult, k: int, waits: Counter[tuple[int, float]]) ->
     """
     waits_ms = Counter({ms: count for (rank, ms), count in waits.items() if rank == k})
     sample = sum(count for (rank, _), count in waits.items() if rank == 0)
-    waits_ms[math.inf] = max(sample - waits_ms.total(), 0 if waits_ms else 1)
+    unanswered = max(sample - waits_ms.total(), 0)
+    if not waits_ms:
+        unanswered = max(unanswered, 1)  # even without a sample, all writes count as unanswered
+    waits_ms[math.inf] = unanswered
 
     def waited(part: OperationResult) -> OperationResult:
         histograms = {

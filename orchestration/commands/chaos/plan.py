@@ -390,7 +390,7 @@ def _rule(name: str | None, engine: Engine) -> str:
         raise UsageError(
             f"{engine.name} does not support --rule {name}. Use {series(engine.promotes, 'or')}."
         )
-    return name or engine.promotes[0]
+    return name or engine.default_rule
 
 
 def check_place(request: ChaosRequest) -> None:

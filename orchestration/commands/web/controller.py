@@ -51,14 +51,15 @@ class Controller:
         self, cluster: Cluster, engine: Engine, links: Sequence[Link], *, may_inject: bool = True
     ) -> None:
         self._cluster, self._engine = cluster, engine
-        self._zones = [leaders_zone(links)[0], *(link.zone for link in links)]
+        leader_zone, _ = leaders_zone(links)
+        self._zones = [leader_zone, *(link.zone for link in links)]
         has_processes = any(node.process for node in cluster.nodes)
         can_recover = isinstance(cluster, InjectsFaults) and bool(engine.promotes)
         self._may_inject = may_inject and has_processes and can_recover
         self._lock = threading.Lock()  # polls and clicks share the cluster's connections
         self._status = status_of(cluster)
         offered = [*(same_links(1, delay_ms) for delay_ms in DELAYS_MS), self._status.links]
-        self._delay_choices = {as_option(links): links for links in offered if links}
+        self._delay_choices = {as_option(choice): choice for choice in offered if choice}
         self._waits = RecentWaits()
         self._refused: Click | None = None
         self._faulted: set[str] = set()
@@ -193,7 +194,7 @@ class Controller:
         engine = self._engine
         frozen = {node.name for node in self._status.nodes if node.state == NodeState.FROZEN}
         try:
-            promotion = self._cluster.promote(engine.forced_rule if force else engine.promotes[0])
+            promotion = self._cluster.promote(engine.forced_rule if force else engine.default_rule)
         except TooFewError as refusal:
             self._refused = Click("replace", name) if refusal.answering else None
             raise ClusterError(failover_refusal(refusal.answering, engine)) from refusal
@@ -240,7 +241,7 @@ class Controller:
         names = [name for name in names if name in self._faulted]
         needs_leader = state == NodeState.KILLED and names and not status.can_start_nodes
         if needs_leader and isinstance(cluster, Promotes):
-            cluster.promote(self._engine.promotes[0])
+            cluster.promote(self._engine.default_rule)
             print_note(
                 f"The {self._engine.leader_noun} was down, so {cluster.leader_url} was promoted."
             )

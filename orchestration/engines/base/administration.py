@@ -315,7 +315,7 @@ class ClusterAdministration(Administration):
             if isinstance(cluster, PrefersFollower):
                 cluster.prefer(target.name if target else None)
             promotion = cluster.promote(
-                self._engine.forced_rule if risk else self._engine.promotes[0]
+                self._engine.forced_rule if risk else self._engine.default_rule
             )
             open_ms = 1_000 * (time.perf_counter() - began_s)
             if is_switchover:

@@ -146,7 +146,7 @@ class AttachedCluster(BaseCluster):
         return {}
 
     def restore(self, setting: Mapping[str, str]) -> None:
-        """Restore what `setting` returned, unless the owner has changed it meanwhile."""
+        """Restore what `setting` returned. Keep a change that is recognizably the owner's."""
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         """The commands with which the owner can clean up and restore the setting."""
@@ -248,7 +248,12 @@ class AttachedCluster(BaseCluster):
             f"This run sends load to {self.leader_url}. {writes} {self.place}, which it removes "
             "afterward."
         )
-        parts = [load, *self._describe_replicas(quorum), *self.caveats(), self._changes(quorum)]
+        parts = [
+            load,
+            *self._describe_replicas(quorum),
+            *self.caveats(),
+            self._describe_quorum_change(quorum),
+        ]
         return " ".join(filter(None, parts))
 
     def _describe_replicas(self, quorum: Quorum) -> list[str]:
@@ -269,17 +274,21 @@ class AttachedCluster(BaseCluster):
             )
         return sentences
 
-    def _changes(self, quorum: Quorum) -> str:
+    def _describe_quorum_change(self, quorum: Quorum) -> str:
+        """Say what the run does to k. Raise if another run's change is still in effect."""
         if quorum.is_fixed:
             why = self.why_fixed()
             stays = f"The write quorum stays at k={quorum.k} because {why}. {self.how_to_vary()}"
             return stays.rstrip() if why else ""
         # After a killed run the server may still have our value. The journal has the owner's.
-        changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
-        now = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        owners_settings = self._noted() or self.setting()
+        changed = list(owners_settings.items())[: self.settings_of_k]
+        to_restore = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        method = ""
         if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
             refuse_unrestored(self, self.journal_key)
-            now = f"k={self.configured_quorum()}. It sets each k by running: {command}"
+            to_restore = f"k={self.configured_quorum()}"
+            method = f" It sets each k by running: {command}"
         elif command and isinstance(self, CountsClientWaits):
             original = self.engine.client_setting(self.declared_quorum(), self.spec.ack)
             return (
@@ -287,15 +296,13 @@ class AttachedCluster(BaseCluster):
                 f"({original}). At k=0, its writes wait for no {self.engine.follower_noun}. The "
                 f"run sets each k by running: {command}"
             )
-        elif now:
-            now += "."
-        else:
+        elif not to_restore:
             return ""
         noun = self.engine.follower_noun
         return (
             "The run changes the write quorum for all clients of this cluster. At k=0, their "
             f"commits wait for no {noun}. If fewer than k {plural(noun)} are connected, "
-            f"{self.engine.manual.too_few}. Afterward, the run restores {now}"
+            f"{self.engine.manual.too_few}. Afterward, the run restores {to_restore}.{method}"
         )
 
     def start(self) -> None:

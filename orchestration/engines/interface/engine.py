@@ -258,6 +258,11 @@ class Engine:
         return self.name
 
     @property
+    def default_rule(self) -> str:
+        """The promotion rule that applies unless the user chooses another."""
+        return self.promotes[0]
+
+    @property
     def is_own(self) -> bool:
         """Whether this is the built-in store. Only programs written for 0.2.0 ask."""
         return False

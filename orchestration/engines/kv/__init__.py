@@ -41,9 +41,10 @@ class BuiltInStore(Engine):
         from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient  # noqa: PLC0415
 
         with NodeClient.from_environment() as control:
-            if is_isolated := bool(control.status(url, timeout_s=LOOK_TIMEOUT_S).get("isolated")):
+            was_isolated = bool(control.status(url, timeout_s=LOOK_TIMEOUT_S).get("isolated"))
+            if was_isolated:
                 control.isolate(url, is_on=False)
-        return is_isolated
+        return was_isolated
 
     def can_lower_quorum(self, followers: int, reachable: int) -> bool:
         return reachable >= majority_quorum(followers)

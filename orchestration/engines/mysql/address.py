@@ -23,6 +23,7 @@ from orchestration.load.contract.mysql.url import (
     LOCALHOST,
     Options,
     Server,
+    TlsMode,
     is_about_tls,
     parse_options,
     parse_url,
@@ -104,7 +105,8 @@ def resolve(address: str) -> Address:
     except ValueError as problem:
         raise UsageError(f"{problem}.") from None
     unsupported = [name for name, _ in from_file.others if is_about_tls(name)]
-    if unsupported and options.mode:  # otherwise no TLS at all would be acceptable too
+    is_tls_requested = options.mode not in {None, TlsMode.DISABLED}
+    if unsupported and is_tls_requested:
         raise UsageError(
             f"{path} sets {unsupported[0]}, which Quorumeter does not support. Remove it, or name "
             "another option file with the URL parameter read_default_file."

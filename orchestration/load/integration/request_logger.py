@@ -62,6 +62,9 @@ class RequestLogger:
         user = gevent.getcurrent()
         # Locust has no event for the end of `on_start`, which each TaskSet can have too.
         callers = {frame.f_code.co_name for frame, _ in traceback.walk_stack(None)}
+        # Locust's HTTP clients report a request before they return, unless the task checks the
+        # response with `catch_response`.
+        has_client_returned = user not in in_flight
         line = Response(
             name,
             end_ns - round(response_ms * NS_PER_MS),
@@ -70,8 +73,7 @@ class RequestLogger:
             user=getattr(user, "minimal_ident", 0),
             redirect=_redirect_of(response),
             is_setup=bool(callers & {"on_start", "on_stop"}),
-            # Only `catch_response` puts off the event until after the client's call has returned.
-            is_checked=response is not None and user not in in_flight,
+            is_checked=response is not None and has_client_returned,
         )
         self._write(line)
         self._responses += 1
@@ -80,9 +82,9 @@ class RequestLogger:
         try:
             while drill and drill.is_running():
                 end_ns = clock_ns() - self._origin_ns
-                offset_ns = end_ns - now_ns()
-                since_ns = {  # the oldest of each name comes last
-                    request_name(method, name): start_ns + offset_ns
+                to_log_clock_ns = end_ns - now_ns()
+                since_ns = {  # newest first, so that the oldest of each name replaces the others
+                    request_name(method, name): start_ns + to_log_clock_ns
                     for start_ns, method, name in reversed(in_flight.values())
                 }
                 if self._users is None:

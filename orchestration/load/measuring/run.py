@@ -188,8 +188,10 @@ class _Measurement:
     def follow_schedule(self, next_request: Callable[[], Request]) -> None:
         """Sends all requests of an open loop, from the caller's greenlet."""
         plan, share = self._run.plan, self._run.share
-        clients = WaitingClients(plan.rate_per_s / share.count)
-        self._open = OpenLoop(self._client, self._recorder, clients, plan.in_flight_limit(share))
+        closed_loop_model = WaitingClients(plan.rate_per_s / share.count)
+        self._open = OpenLoop(
+            self._client, self._recorder, closed_loop_model, plan.in_flight_limit(share)
+        )
         try:
             self._open.run(self._start_ns, self._offsets_ns(), next_request)
         except Exception as error:  # noqa: BLE001 - reported to Locust
