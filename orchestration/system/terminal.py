@@ -160,6 +160,13 @@ class _TolerantStream(io.TextIOBase):
         with self._ignoring_errors():
             self._stream.flush()
 
+    def close(self) -> None:
+        """Leave the stream to its owner.
+
+        The garbage collector calls this. The inherited method would flush a stream that may be
+        closed or full by then, and Python 3.13 prints that error.
+        """
+
     @contextmanager
     def _ignoring_errors(self) -> Iterator[None]:
         try:
