@@ -377,11 +377,10 @@ def journeys(session: nox.Session) -> None:
 
 @nox.session
 def rehearsals(session: nox.Session) -> None:
-    """Rehearse good and bad pools through all faults on each SQL engine (about 5 minutes)."""
+    """Rehearse good and bad pools through all faults on each SQL engine (about 10 minutes)."""
     install(session, "dev")
     install_servers(session)
-    in_parallel = ("--numprocesses=2", "--dist=worksteal")  # a rehearsal mostly waits
-    run(session, "pytest", *in_parallel, "--fail-on-skip", "tests/rehearsals", *session.posargs)
+    run(session, "pytest", "--fail-on-skip", "tests/rehearsals", *session.posargs)
 
 
 @nox.session
