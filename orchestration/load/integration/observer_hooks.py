@@ -66,6 +66,7 @@ class ObserverHooks:
             (events.quitting, self._on_quitting),
         ):
             event._handlers.insert(0, listener)  # noqa: SLF001 - `add_listener` can only append
+        events.quitting.add_listener(self._close_log)
 
     def _on_init(self, environment: Environment, web_ui: WebUI | None, **_: object) -> None:
         self._environment = environment
@@ -198,6 +199,10 @@ class ObserverHooks:
 
     def _on_test_stopping(self, **_: object) -> None:
         self._coordinator.collect()
+
+    def _close_log(self, **_: object) -> None:
+        if self._logger is not None:
+            self._logger.close()
 
     def _on_quitting(self, **_: object) -> None:
         self._coordinator.collect()

@@ -78,9 +78,16 @@ class RequestLogger:
         self._write(line)
         self._responses += 1
 
+    def close(self) -> None:
+        """Ends the log, which must happen before Locust stops its users.
+
+        That abandons the requests that hang, so a later tick would look like a recovery.
+        """
+        self._file.close()
+
     def _tick(self, drill: psutil.Process | None, on_orphaned: Callable[[], None]) -> None:
         try:
-            while drill and drill.is_running():
+            while drill and drill.is_running() and not self._file.closed:
                 end_ns = clock_ns() - self._origin_ns
                 to_log_clock_ns = end_ns - now_ns()
                 since_ns = {  # newest first, so that the oldest of each name replaces the others
@@ -97,7 +104,8 @@ class RequestLogger:
                 self._file.flush()
                 gevent.sleep(TICK_S)
         finally:  # also if the disk is full
-            on_orphaned()
+            if not self._file.closed:
+                on_orphaned()
 
     def _steer_demand(self, users: Collection[Any]) -> None:
         sent = self._responses + len(in_flight)
@@ -110,7 +118,8 @@ class RequestLogger:
             self._demand = None
 
     def _write(self, line: Line) -> None:
-        self._file.write(msgspec.json.encode(line) + b"\n")
+        if not self._file.closed:
+            self._file.write(msgspec.json.encode(line) + b"\n")
 
 
 def _redirect_of(response: Any) -> str:
