@@ -48,9 +48,15 @@ class LoopTimer:
 
     A loop waits up to 1 ms longer than it is asked to. So this timer asks for less, and fires from
     1 ms before the time to 1 ms after it.
+
+    It approaches that time in steps. macOS may extend a wait by a quarter. On Windows before Python
+    3.13, the loop's clock advances every 15.6 ms, so a longer wait can end that much too late.
     """
 
     early_ns = NS_PER_MS
+
+    _STEP_SHARE = 0.75
+    _LONGEST_STEP_MS = 10
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_due: Callable[[], None]) -> None:
         _ask_for_short_ticks()
@@ -61,9 +67,16 @@ class LoopTimer:
     def arm(self, due_ns: int) -> None:
         """Sets the time."""
         self.close()
-        wait_ms = max(1, (due_ns - time.perf_counter_ns()) // NS_PER_MS)
+        left_ms = (due_ns - time.perf_counter_ns()) / NS_PER_MS
+        wait_ms = min(max(int(self._STEP_SHARE * left_ms), 1), self._LONGEST_STEP_MS)
         # The 0.25 ms are for loops that round up: a rounding error of the float would add 1 ms.
-        self._handle = self._loop.call_later((wait_ms - 0.25) / 1000, self._on_due)
+        self._handle = self._loop.call_later((wait_ms - 0.25) / 1000, self._after_step, due_ns)
+
+    def _after_step(self, due_ns: int) -> None:
+        if due_ns - time.perf_counter_ns() > self.early_ns:
+            self.arm(due_ns)
+        else:
+            self._on_due()
 
     def close(self) -> None:
         """Stops the timer."""

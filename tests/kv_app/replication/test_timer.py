@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import random
 import select
 import sys
 import time
@@ -14,12 +16,10 @@ from kv_app.replication import timer as timer_module
 from kv_app.replication.timer import NS_PER_MS, DescriptorTimer, LoopTimer, make_timer
 
 WAIT_LIMIT_S = 5.0
-# The loop's clock may be a tick ahead of the time that it waits for.
-LOOP_EARLY_NS = time.get_clock_info("monotonic").resolution * 1e9 + NS_PER_MS
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="timerfd is a call of Linux")
 KINDS = [
-    pytest.param(LoopTimer, LOOP_EARLY_NS, id="loop"),
+    pytest.param(LoopTimer, NS_PER_MS, id="loop"),
     pytest.param(DescriptorTimer, 0, id="descriptor", marks=on_linux),
 ]
 EVERY_KIND = pytest.mark.parametrize(("kind", "early_ns"), KINDS)
@@ -199,3 +199,41 @@ def test_make_timer_without_descriptors_falls_back(monkeypatch):
         assert isinstance(timer, LoopTimer)
 
     with_timer(make_timer, check)
+
+
+class ImitatedLoop(asyncio.BaseEventLoop):
+    """asyncio's own timers, with another system's clock and waits. No real time passes."""
+
+    def __init__(self, tick_s, overshoot, messages_per_s):
+        super().__init__()
+        self._clock_resolution, self._overshoot = tick_s, overshoot
+        self._messages_per_s, self._random = messages_per_s, random.Random(1)
+        self._selector = self
+        self.now_s = 1.0
+
+    def time(self):
+        return self.now_s // self._clock_resolution * self._clock_resolution
+
+    def select(self, timeout_s):
+        wait_s = math.ceil(timeout_s * 1_000) / 1_000 * (1 + self._overshoot)
+        self.now_s += min(wait_s, self._random.expovariate(self._messages_per_s))
+
+    def _process_events(self, _events):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("tick_s", "overshoot"), [(0.015625, 0.0), (1e-9, 0.25)], ids=["Windows", "macOS"]
+)
+def test_loop_timer_is_on_time_on_imitated_systems(tick_s, overshoot, monkeypatch):
+    loop = ImitatedLoop(tick_s, overshoot, messages_per_s=30)
+    clock = SimpleNamespace(perf_counter_ns=lambda: round(loop.now_s * 1e9))
+    monkeypatch.setattr(timer_module, "time", clock)
+    timer, errors_ns = LoopTimer(loop, loop.stop), []
+    for delay_ns in range(NS_PER_MS, 100 * NS_PER_MS, 333_333):
+        due_ns = clock.perf_counter_ns() + delay_ns
+        timer.arm(due_ns)
+        loop.run_forever()
+        errors_ns.append(clock.perf_counter_ns() - due_ns)
+    loop.close()
+    assert -NS_PER_MS <= min(errors_ns) <= max(errors_ns) <= NS_PER_MS
