@@ -48,14 +48,8 @@ RUN mkdir /etc/postgresql-common \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends postgresql tini \
     && rm -rf /var/lib/apt/lists/*
 
-# hdrhistogram has no wheel for ARM.
 COPY requirements/bench.txt requirements/bench.txt
-RUN if [ "$(uname -m)" != x86_64 ]; then \
-        apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev; \
-    fi \
-    && pip install --require-hashes -r requirements/bench.txt \
-    && apt-get purge -y --auto-remove '?exact-name(gcc)' '?exact-name(libc6-dev)' \
-    && rm -rf /var/lib/apt/lists/*
+RUN pip install --require-hashes -r requirements/bench.txt
 
 COPY . .
 RUN pip install --no-deps . && install -d -o 10001 /reports

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import os
+import shlex
 import shutil
 import signal
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,9 +25,13 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).parent
 # After Ctrl-C, nox waits 1 s for the session's process, sends SIGTERM, waits 60 s, and kills it.
-# This gives a sweep time to stop its nodes and report on the completed trials.
-INTERRUPT_TIMEOUT_S = 1.0
+# This gives a sweep time to stop its nodes and report on the completed trials. Windows has no
+# SIGTERM, so there the first wait ends with a kill.
 TERMINATE_TIMEOUT_S = 60.0
+INTERRUPT_TIMEOUT_S = TERMINATE_TIMEOUT_S if sys.platform == "win32" else 1.0
+
+OLDEST_PYTHON = (3, 11)
+SUGGESTED_PYTHON = "3.14"  # the newest on which every feature works
 
 # Tests of real processes alternate between waiting and computing, so three at a time keep two cores
 # busy. More would cause more CPU contention than some tests tolerate.
@@ -56,6 +62,7 @@ PURE_MODULES = (
     "orchestration/histories/order.py",
     "orchestration/histories/register.py",
     "orchestration/histories/sessions.py",
+    "orchestration/load/contract/histogram.py",
     "orchestration/load/contract/plan.py",
     "orchestration/compat/renamed.py",
     "orchestration/load/contract/workload.py",
@@ -95,11 +102,25 @@ def _stop_like_ctrl_c(_signal: int, _frame: FrameType | None) -> None:
 signal.signal(signal.SIGTERM, _stop_like_ctrl_c)
 
 
+def check_python() -> None:
+    """Refuses a Python for which packages are missing. uv downloads another one if necessary."""
+    if sysconfig.get_platform() in {"win-arm64", "win32"}:
+        needed, python = "Python for x64 on Windows", f"cpython-{SUGGESTED_PYTHON}-windows-x86_64"
+    elif sys.version_info < OLDEST_PYTHON:
+        needed, python = "Python {}.{} or newer".format(*OLDEST_PYTHON), SUGGESTED_PYTHON
+    else:
+        return
+    join = subprocess.list2cmdline if sys.platform == "win32" else shlex.join
+    command = f"pipx run uv tool run --python {python} nox {join(sys.argv[1:])}"
+    sys.exit(f"Quorumeter needs {needed}, so run this instead: {command}")
+
+
 def install(session: nox.Session, extra: str) -> None:
     """Gives the session the environment of a lock, which is built if it is missing or outdated.
 
     nox itself would build one for each session, of 400 MB each.
     """
+    check_python()
     folder = environment(extra)
     lock = ROOT / "requirements" / f"{extra}.txt"
     made_of = lock.read_bytes() + (ROOT / "pyproject.toml").read_bytes() + sys.version.encode()
@@ -123,6 +144,9 @@ def install(session: nox.Session, extra: str) -> None:
         # For example, uv does not read pip's settings for a private index.
         session.warn("uv failed, so pip is used instead. This takes a minute or two.")
         install_lock(session, create_with_pip(session, folder), lock)
+    # Python 3.11 reads this file in the system's code page, which garbles a path with an accent.
+    for path_file in folder.glob("[Ll]ib/**/site-packages/*quorumeter.pth"):
+        path_file.write_text(os.path.relpath(ROOT.resolve(), path_file.parent.resolve()))
     stamp.write_text(wanted)
 
 
@@ -396,6 +420,8 @@ def packaging(session: nox.Session) -> None:
     install(session, "dev")
     install_programs(session, "servers", *SERVERS["servers"])
     install_programs(session, "actionlint", "actionlint")
+    for version in ("3.9", SUGGESTED_PYTHON):
+        install_programs(session, f"python{version}", f"python={version}")
     in_parallel = ("--numprocesses=2", "--dist=loadfile")
     run(session, "pytest", *in_parallel, "tests/packaging", *session.posargs)
 
@@ -420,13 +446,26 @@ def platform(session: nox.Session) -> None:
     run(session, "pytest", "tests/platforms", *session.posargs)
 
 
-@nox.session
-def wine(session: nox.Session) -> None:
-    """Run the platform tests on Windows Python under Wine (4 minutes; needs root on Debian)."""
+def install_wine(session: nox.Session) -> None:
+    """Gives the session Python for Windows."""
     install(session, "dev")
     session.run("bash", ".ci/windows-python.sh", str(environment("windows")), external=True)
     session.env["QUORUMETER_TEST_WINE_PYTHON"] = str(environment("windows") / "python")
+
+
+@nox.session
+def wine(session: nox.Session) -> None:
+    """Run the platform tests on Windows Python under Wine (4 minutes; needs root on Debian)."""
+    install_wine(session)
     run(session, "pytest", "tests/platforms", *session.posargs)
+
+
+@nox.session
+def wine_full(session: nox.Session) -> None:
+    """Run the README's test command under Wine, in a clone of the last commit (needs root)."""
+    install_wine(session)
+    script = (".ci/windows-nox.sh", str(environment("windows")))
+    session.run("bash", *script, "-s", "tests", "--", *session.posargs, external=True)
 
 
 @nox.session
@@ -461,7 +500,8 @@ def coverage(session: nox.Session) -> None:
 def lock(session: nox.Session) -> None:
     """Regenerate the lock files in requirements/ from pyproject.toml."""
     session.install("uv")
-    locks = {name: ("pyproject.toml", f"--extra={name}") for name in ("bench", "tests", "dev")}
+    locks = {name: ("pyproject.toml", f"--extra={name}") for name in ("tests", "dev")}
+    locks["bench"] = ("pyproject.toml",)
     for group, larger in (("node", "bench"), ("uv", "dev")):
         locks[group] = (f"--group={group}", f"--constraints=requirements/{larger}.txt")
     locks["pools"] = (*locks["tests"], "--group=pools", "--constraints=requirements/dev.txt")

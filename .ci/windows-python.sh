@@ -54,11 +54,12 @@ BOOL WINAPI DllMain(HINSTANCE h, DWORD r, LPVOID x) { return TRUE; }
 C
 
 # Wine would ask its mount manager about each file that Python opens, which makes imports three
-# times slower. Without it, volumes merely have no serial number.
+# times slower. Without it, volumes merely have no serial number. With Wine's own C++ library in place
+# of Microsoft's, RocksDB hangs.
 cat >"$folder/wine" <<BASH
 #!/usr/bin/env bash
-export WINEPREFIX="$folder/prefix" WINEARCH=win64 WINEDEBUG=-all
-export WINEDLLOVERRIDES="mscoree,mshtml,winedbg.exe,mountmgr.sys=d;ucrtbase=n,b"
+export WINEPREFIX="$folder/prefix" WINEARCH=win64 WINEDEBUG=-all LC_ALL=C.UTF-8
+export WINEDLLOVERRIDES="mscoree,mshtml,winedbg.exe,mountmgr.sys=d;ucrtbase,msvcp140,vcruntime140,vcruntime140_1=n,b"
 unset DISPLAY
 exec wine "\$@"
 BASH

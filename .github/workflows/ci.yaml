@@ -14,8 +14,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
-        session: [tests, lint, types]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        session: [tests]
+        include:
+          - {python: "3.12", session: lint}
+          - {python: "3.12", session: types}
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
@@ -33,24 +36,25 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - {runner: windows-latest, source: .}
-          - {runner: macos-latest, source: .}
-          - {runner: ubuntu-24.04-arm, source: '".[bench]"'}  # compiles hdrhistogram
+        runner: [windows-latest, macos-latest, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         id: python
-        with: {python-version: "3.13"}
-      - run: pipx install ${{ matrix.source }}
+        with: {python-version: "3.14"}
+      - run: pipx install .
         env:
           PIPX_DEFAULT_PYTHON: ${{ steps.python.outputs.python-path }}
       - run: quorumeter sweep --quick
       - if: ${{ !cancelled() }}
         run: pipx run nox -s platform
+        env:
+          PIPX_DEFAULT_PYTHON: ${{ steps.python.outputs.python-path }}
+      - if: ${{ !cancelled() }}
+        run: pipx run nox -s tests
         env:
           PIPX_DEFAULT_PYTHON: ${{ steps.python.outputs.python-path }}
       - if: failure()

@@ -4,6 +4,8 @@ import logging
 import os
 import sys
 from dataclasses import dataclass
+from importlib.util import find_spec
+from pathlib import Path
 
 from kv_app.addresses import own_url, recorded_url
 from kv_app.core.log import EntryLog, HeldPositions
@@ -13,7 +15,6 @@ from kv_app.replica.idempotency import IdempotencyIndex
 from kv_app.replica.state import State
 from kv_app.settings import Settings
 from kv_app.storage.database import Storage
-from kv_app.storage.opening import open_storage
 
 logger = logging.getLogger("kv_app")
 
@@ -47,6 +48,18 @@ def open_disk(settings: Settings) -> Storage | None:
     if storage.notice:
         logger.warning("%s", storage.notice)
     return storage
+
+
+def open_storage(data_dir: Path, node_id: str, role: Role) -> Storage:
+    """Imports RocksDB only now, so that a node without a ``DATA_DIR`` runs where it is missing."""
+    if not find_spec("rocksdict"):
+        raise StorageError(
+            "DATA_DIR needs the package rocksdict, which is not installed. Install Quorumeter "
+            "with Python 3.11 to 3.14, where it is included."
+        )
+    from kv_app.storage import opening  # noqa: PLC0415 - as above
+
+    return opening.open_storage(data_dir, node_id, role)
 
 
 def recover(

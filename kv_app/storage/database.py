@@ -11,11 +11,10 @@ SQLite and LMDB return too few entries, or wrong ones, from corrupt files (``nox
 damage``).
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-from rocksdict import Rdict, WriteBatch, WriteOptions
 
 from kv_app.core.log import fingerprint_of
 from kv_app.core.membership import HardState, Position
@@ -35,6 +34,9 @@ from kv_app.storage.records import (
     log_key_after,
     put_version,
 )
+
+if TYPE_CHECKING:
+    from rocksdict import Rdict, WriteBatch
 
 # --------------------------------------------------------------------------------------------------
 # The next checkpoint, collected in memory from the log's oldest entries.
@@ -85,7 +87,7 @@ class Checkpoint:
             fingerprint = fingerprint_of(entry.operation, entry.key, entry.value, entry.changes)
             self._remembered.append(RememberedWrite(entry.idempotency_key, fingerprint, epoch, seq))
 
-    def put_into(self, batch: WriteBatch, generation: int) -> None:
+    def put_into(self, batch: "WriteBatch", generation: int) -> None:
         for key, version in self._versions.items():
             put_version(batch, key, version, generation)
         for write in self._remembered:
@@ -137,16 +139,22 @@ class Storage:
         notice: What was repaired when the database was opened; empty if nothing was.
     """
 
-    def __init__(self, database: Rdict, hard_state: HardState, notice: str = "") -> None:
+    def __init__(
+        self,
+        database: "Rdict",
+        new_batch: Callable[[], "WriteBatch"],
+        hard_state: HardState,
+        notice: str = "",
+    ) -> None:
         self.hard_state = hard_state
         self.notice = notice
         self._database = database
-        self._unsynced = WriteOptions()
+        self._new_batch = new_batch
         # True while a snapshot overwrites the versions. A checkpoint must not run then: it could
         # replace a version of the snapshot by an older one.
         self._is_installing = False
         self._checkpoint: Checkpoint | None = None
-        self._next = WriteBatch(raw_mode=True)
+        self._next = self._new_batch()
         self._written = self._synced = 0  # batches
 
     # --- reading, at the start ----------------------------------------------------------------
@@ -384,12 +392,12 @@ class Storage:
 
     def _write(self) -> None:
         """Writes all changes, as one batch."""
-        batch, self._next = self._next, WriteBatch(raw_mode=True)
+        batch, self._next = self._next, self._new_batch()
         if self._synced < self._written:
             # The previous batch must be durable first. A power failure can then corrupt only the
             # last batch, and RocksDB starts no new log while the end of the old one may still be
             # lost.
             self.sync()
         with failing("write"):
-            self._database.write(batch, self._unsynced)
+            self._database.write(batch)
         self._written += 1  # after the write: a sync in another thread may have begun before it

@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from rocksdict import BlockBasedOptions, Cache, DBRecoveryMode, Options, Rdict
+from rocksdict import BlockBasedOptions, Cache, DBRecoveryMode, Options, Rdict, WriteBatch
 
 from kv_app.core.membership import FORMAT, HardState, Role
 from kv_app.errors import StorageError
@@ -73,7 +73,7 @@ def _create(data_dir: Path, hard_state: HardState) -> None:
     make_private_folder(unfinished)
     with failing("write"):
         database = Rdict(str(unfinished), _options(DBRecoveryMode.absolute_consistency(), new=True))
-    storage = Storage(database, hard_state)
+    storage = Storage(database, _new_batch, hard_state)
     storage.save(hard_state)
     storage.close()
     unfinished.rename(data_dir / FOLDER)
@@ -113,7 +113,11 @@ def _open(folder: Path) -> Storage:
             f"{folder} has {contents}, but this version reads format {FORMAT}. Use the version "
             "that wrote the data, or choose another DATA_DIR."
         )
-    return Storage(database, hard_state, notice)
+    return Storage(database, _new_batch, hard_state, notice)
+
+
+def _new_batch() -> WriteBatch:
+    return WriteBatch(raw_mode=True)
 
 
 def _open_database(folder: Path) -> tuple[Rdict, str]:

@@ -3,14 +3,16 @@
 import contextlib
 import struct
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-from rocksdict import WriteBatch
 
 from kv_app.core.membership import HardState
 from kv_app.core.messages import Entry, RememberedWrite, Version, encode
 from kv_app.errors import StorageError
+
+if TYPE_CHECKING:
+    from rocksdict import WriteBatch
 
 META: Final = b"M"
 LOG: Final = b"L"
@@ -26,7 +28,7 @@ decode_remembered = msgspec.msgpack.Decoder(RememberedWrite).decode
 decode_meta = msgspec.msgpack.Decoder(HardState).decode
 
 
-def put_version(batch: WriteBatch, key: str, version: Version, generation: int) -> None:
+def put_version(batch: "WriteBatch", key: str, version: Version, generation: int) -> None:
     """Adds a key's version to a batch; deletes the record if the key was deleted."""
     prefix = VERSION[generation]
     if version.value is None:

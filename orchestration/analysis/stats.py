@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Literal
 
 import numpy as np
 
-from orchestration.load.contract.results import LatencyCounts, new_histogram
+from orchestration.load.contract.histogram import SIGNIFICANT_BITS, LatencyCounts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from hdrh.histogram import HdrHistogram
     from numpy.typing import NDArray
 
 # --------------------------------------------------------------------------------------------------
@@ -120,7 +119,7 @@ def greatest_share(count: int, total: int) -> float:
 
 
 # --------------------------------------------------------------------------------------------------
-# HdrHistograms of latencies in nanoseconds.
+# Histograms of latencies in nanoseconds.
 #
 # The recorder's histograms hold integers from 1 ns to 1 h with 3 significant digits, so a value is
 # known to within one part in 1,024. The mean is taken from bucket midpoints: at most one part in
@@ -132,44 +131,32 @@ PERCENTILES = (50.0, 95.0, 99.0)
 FIGURES = ("mean", "p50", "p95", "p99", "max")
 
 
-def describe_ms(histogram: HdrHistogram) -> dict[str, float | None]:
+def describe_ms(histogram: LatencyCounts) -> dict[str, float | None]:
     """Return ``mean``, ``p50``, ``p95``, ``p99`` and ``max`` in ms; each None without values."""
-    if not histogram.get_total_count():
+    if not histogram.total:
         return dict.fromkeys(FIGURES)
     lowest_ns, width_ns, counts = filled_buckets(histogram)
     mean_ns = float(np.average(lowest_ns + (width_ns - 1) / 2, weights=counts))
-    values_ns = (mean_ns, *percentiles_ns(histogram, PERCENTILES), histogram.get_max_value())
+    values_ns = (mean_ns, *percentiles_ns(histogram, (*PERCENTILES, 100.0)))
     return {name: value_ns / NS_PER_MS for name, value_ns in zip(FIGURES, values_ns, strict=True)}
 
 
-def percentiles_ns(histogram: HdrHistogram, levels: Sequence[float]) -> list[int]:
-    lowest_ns, width_ns, counts = filled_buckets(histogram)
-    if not len(counts):
+def percentiles_ns(histogram: LatencyCounts, levels: Sequence[float]) -> list[int]:
+    if not histogram.total:
         raise ValueError("an empty histogram has no percentiles: look at its count first")
-    wanted = [histogram.get_target_count_at_percentile(level) for level in levels]
-    index = np.searchsorted(np.cumsum(counts), wanted)
-    values_ns: list[int] = (lowest_ns + width_ns - 1)[index].tolist()
-    return values_ns
+    return histogram.upper_percentiles_ns(levels)
 
 
 def filled_buckets(
-    histogram: HdrHistogram,
+    histogram: LatencyCounts,
 ) -> tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]:
-    """Return the lowest value in ns, width in ns and count of all filled buckets, ascending.
-
-    hdrh's own iterators take 70 ms, since they go through all 33,792 buckets in Python. This does
-    the arithmetic of its ``get_value_from_index`` for all filled buckets at once.
-    """
-    counts = np.ctypeslib.as_array(histogram.counts).astype(np.int64)
-    index = np.flatnonzero(counts)
-    half = histogram.sub_bucket_half_count
-    exponent = (index >> histogram.sub_bucket_half_count_magnitude) - 1
-    step = (index & (half - 1)) + np.where(exponent < 0, 0, half)
-    shift = np.maximum(exponent, 0) + histogram.unit_magnitude
-    return step << shift, np.int64(1) << shift, counts[index]
+    """Return the lowest value in ns, width in ns and count of all filled buckets, ascending."""
+    lowest_ns, counts = np.array(sorted(histogram.items()), dtype=np.int64).reshape(-1, 2).T
+    _, bits = np.frexp(lowest_ns)
+    return lowest_ns, np.int64(1) << np.maximum(bits - SIGNIFICANT_BITS, 0), counts
 
 
-def delayed(histogram: HdrHistogram, waits_ms: Mapping[float, int]) -> HdrHistogram:
+def delayed(histogram: LatencyCounts, waits_ms: Mapping[float, int]) -> LatencyCounts:
     """Return the latencies that the same requests would have had with an additional wait.
 
     Requests and waits are paired at random, since neither depends on the other. Requests whose wait
@@ -186,11 +173,11 @@ def delayed(histogram: HdrHistogram, waits_ms: Mapping[float, int]) -> HdrHistog
     delayed_counts = LatencyCounts()
     for latency_ns in sums_ns[np.isfinite(sums_ns)].astype(int).tolist():
         delayed_counts.add(latency_ns)
-    return delayed_counts.to_histogram()
+    return delayed_counts
 
 
-def merge_histograms(histograms: Iterable[Any]) -> HdrHistogram:
-    total = new_histogram()
+def merge_histograms(histograms: Iterable[LatencyCounts]) -> LatencyCounts:
+    total = LatencyCounts()
     for histogram in histograms:
-        total.add(histogram)
+        total.add_all(histogram)
     return total

@@ -15,7 +15,6 @@ import click
 
 from orchestration.errors import ExitCode, QuorumeterError, UsageError, of_signal
 from orchestration.input_files import FileLimitError, why_unreadable
-from orchestration.installation import command_to_install
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.terminal import is_reader_gone, prepare_streams, print_problem
 
@@ -45,11 +44,6 @@ def _report_error(problem: BaseException, *, is_debug: bool) -> int:
         problem = QuorumeterError("Out of memory. Close other programs, or use a smaller input.")
     if isinstance(problem, FileLimitError):
         problem = UsageError(why_unreadable(problem.filename, problem))
-    if isinstance(problem, ModuleNotFoundError) and problem.name == "hdrh":
-        problem = UsageError(
-            "This command needs hdrhistogram, which must be compiled on Linux on ARM. Install a C "
-            f"compiler and Python's headers, and run: {command_to_install('hdrhistogram')}"
-        )
     if isinstance(problem, click.ClickException):
         context = problem.ctx if isinstance(problem, click.UsageError) else None
         hint = f" Run `{context.command_path} --help` for usage." if context else ""

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from orchestration.engines.interface.registry import known
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
 from orchestration.trials.audit import ACCOUNTED_SHARE, FOREIGN_SHARE
 
@@ -45,7 +46,7 @@ def cores_used(row: TrialRow) -> float:
 
 def has_fallen_behind(row: TrialRow) -> bool:
     """Whether a trial missed its rate. A lagging load generator hides that in the status."""
-    if row.status == "saturated":
+    if row.status == "saturated" or row.cause.code == Code.CONNECTION_LIMIT:
         return True
     if row.rate is None or row.achieved_rate is None or row.offered_rate is None:
         return False

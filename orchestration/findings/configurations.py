@@ -41,8 +41,7 @@ from orchestration.trials.audit import FOREIGN_SHARE, generator_ms
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from hdrh.histogram import HdrHistogram
-
+    from orchestration.load.contract.histogram import LatencyCounts
     from orchestration.runs.records import TrialRow
 
 
@@ -409,7 +408,7 @@ def _distortion_ms(trial: TrialRow, name: str) -> float:
     return generator_ms(trial, name)
 
 
-def response_times(rows: Sequence[TrialRow], configuration: Configuration) -> HdrHistogram:
+def response_times(rows: Sequence[TrialRow], configuration: Configuration) -> LatencyCounts:
     """Return the response times of a configuration's operation over all its trials, in ns."""
     parts = [
         row.operations[configuration.operation]

@@ -65,6 +65,7 @@ def _caveats(trials: Sequence[TrialRow]) -> Iterator[Reason]:
         if any(
             row.machine.leader_wait is None or (row.k and row.machine.followers_wait is None)
             for row in trials
+            if row.machine.crowded is None
         ):
             yield Reason(Code.CONTENTION_UNKNOWN)
     replicas = (replica for row in trials for replica in row.parity.replicas)

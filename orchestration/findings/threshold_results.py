@@ -39,9 +39,8 @@ from orchestration.text import decimals_for, latency_decimals, series
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from hdrh.histogram import HdrHistogram
-
     from orchestration.findings.configurations import Configuration
+    from orchestration.load.contract.histogram import LatencyCounts
     from orchestration.runs.records import TrialRow
 
 
@@ -278,7 +277,7 @@ def _next_lower(percentile: str) -> str:
     return lower[-1] if lower else STATISTICS[0]
 
 
-def _value_ms(histogram: HdrHistogram, name: str) -> float:
+def _value_ms(histogram: LatencyCounts, name: str) -> float:
     if (level := level_of(name)) is None:
         return float(describe_ms(histogram)[name] or 0.0)
     return percentiles_ns(histogram, [float(level)])[0] / NS_PER_MS

@@ -32,11 +32,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from concurrent.futures import Executor
 
-    from hdrh.histogram import HdrHistogram
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
     from matplotlib.transforms import Bbox
     from matplotlib.typing import RcKeyType
+
+    from orchestration.load.contract.histogram import LatencyCounts
 
 BLUE = "#0072B2"
 VERMILLION = "#C25500"
@@ -320,7 +321,7 @@ SAMPLES_BEYOND = 10
 TICK_PERCENTS = (0, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 99.999)
 
 
-def curve_of(histogram: HdrHistogram) -> tuple[np.ndarray, np.ndarray]:
+def curve_of(histogram: LatencyCounts) -> tuple[np.ndarray, np.ndarray]:
     """Return cumulative fractions of all writes, and the latency in ms at each."""
     lowest, width, counts = stats.filled_buckets(histogram)
     below = np.cumsum(counts)

@@ -1,9 +1,4 @@
-"""``*.hgrm``: a histogram's percentile distribution in ms, as HdrHistogram's plotter reads it.
-
-hdrh's ``output_percentile_distribution`` writes the same text, but its standard deviation is in ns.
-It also takes 0.2 s, since it goes through all 33,792 buckets three times; this module reads only
-the filled ones.
-"""
+"""``*.hgrm``: a histogram's percentile distribution in ms, as HdrHistogram's plotter reads it."""
 
 from __future__ import annotations
 
@@ -13,26 +8,27 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS, filled_buckets
+from orchestration.load.contract.histogram import SIGNIFICANT_BITS, WIDTHS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from hdrh.histogram import HdrHistogram
+    from orchestration.load.contract.histogram import LatencyCounts
 
 # Lines until the distance to 100% has halved, such as from 90 to 95; the default of HdrHistogram.
 TICKS_PER_HALF_DISTANCE = 5
 HEADING = f"{'Value':>12} {'Percentile':>14} {'TotalCount':>10} {'1/(1-Percentile)':>14}\n\n"
 
 
-def to_hgrm(histogram: HdrHistogram) -> bytes:
+def to_hgrm(histogram: LatencyCounts) -> bytes:
     """Return the text of the file; ValueError for an empty histogram."""
-    if not histogram.get_total_count():
+    if not histogram.total:
         raise ValueError("The histogram is empty, so it has no percentile distribution.")
     lines = [_line(*step) for step in percentile_steps(histogram)]
     return (HEADING + "".join(lines) + _footer(histogram)).encode("ascii")
 
 
-def percentile_steps(histogram: HdrHistogram) -> Iterator[tuple[float, float, int]]:
+def percentile_steps(histogram: LatencyCounts) -> Iterator[tuple[float, float, int]]:
     """Yield (value in ms, percentile, count at or below), in ever smaller steps up to 100.
 
     Source: HdrHistogram's PercentileIterator.
@@ -58,16 +54,16 @@ def _line(value_ms: float, percentile: float, count: int) -> str:
     return f"{value_ms:12.3f} {share:2.12f} {count:10d}{last}\n"
 
 
-def _footer(histogram: HdrHistogram) -> str:
+def _footer(histogram: LatencyCounts) -> str:
     lowest_ns, width_ns, counts = filled_buckets(histogram)
     middle_ms = (lowest_ns + (width_ns >> 1)) / NS_PER_MS
     mean_ms = float(np.average(middle_ms, weights=counts))
     deviation_ms = math.sqrt(float(np.average((middle_ms - mean_ms) ** 2, weights=counts)))
-    max_ms = histogram.get_max_value() / NS_PER_MS
-    total = histogram.get_total_count()
+    max_ms = histogram.upper_percentiles_ns([100])[0] / NS_PER_MS
+    total = histogram.total
     return (
         f"#[Mean    = {mean_ms:12.3f}, StdDeviation   = {deviation_ms:12.3f}]\n"
         f"#[Max     = {max_ms:12.3f}, TotalCount     = {total:12.3f}]\n"
-        f"#[Buckets = {histogram.bucket_count:12d}, "
-        f"SubBuckets     = {histogram.sub_bucket_count:12d}]\n"
+        f"#[Buckets = {WIDTHS:12d}, "
+        f"SubBuckets     = {2**SIGNIFICANT_BITS:12d}]\n"
     )

@@ -16,7 +16,6 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
-from orchestration.load.contract.results import require_histograms
 from orchestration.report import charts
 from orchestration.runner import custom
 from orchestration.runner.application import check_host_is_free
@@ -109,7 +108,8 @@ def check_machine(scenario: Scenario, *, forks: bool = True) -> Cores:
 
     ``forks`` says whether Locust starts its processes itself.
     """
-    require_histograms()
+    for spec in scenario.clusters():
+        scenario.engine.check_installation(spec)
     needed = records_bytes(scenario)
     usable = usable_memory()
     if scenario.cluster.place != "attached" and needed > usable:

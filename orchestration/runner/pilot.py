@@ -21,7 +21,7 @@ from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
 from orchestration.system.machine import machine
 from orchestration.text import exact, series
-from orchestration.trials.audit import FOREIGN_SHARE, generator_share
+from orchestration.trials.audit import FOREIGN_SHARE, contention_limit, generator_share
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -39,7 +39,13 @@ LONGEST_PILOT_TRIAL_S: Final = 5.0
 # Below this use of the cores, scheduling lag is not due to the load, and a lower rate keeps it.
 IDLE_SHARE: Final = 0.3
 _OVERLOADS: Final = frozenset(
-    {Code.NO_SUCCESS, Code.MANY_ERRORS, Code.REPLICAS_UNCHECKED, Code.GENERATOR_CPU}
+    {
+        Code.NO_SUCCESS,
+        Code.MANY_ERRORS,
+        Code.REPLICAS_UNCHECKED,
+        Code.GENERATOR_CPU,
+        Code.CONNECTION_LIMIT,
+    }
 )
 
 
@@ -138,7 +144,7 @@ def _own_strain(row: TrialRow) -> float:
         return math.inf
     if row.status == "invalid":
         return 0.0  # such as replicas that differ: the sweep will report it
-    strain = (row.contention_share or 0.0) / FOREIGN_SHARE
+    strain = (row.contention_share or 0.0) / contention_limit(row)
     if row.machine.busy is not None and row.machine.busy < IDLE_SHARE:
         return strain
     strain = max(strain, generator_share([row], "p50") / FOREIGN_SHARE)

@@ -36,6 +36,7 @@ class Code(StrEnum):
     LAG_SHARE = "lag_share"
     SEND_LAG = "send_lag"
     LOOP_LAG = "loop_lag"
+    CONNECTION_LIMIT = "connection_limit"
     DROPPED = "dropped"
     UNFINISHED = "unfinished"
     UNANSWERED = "unanswered"
@@ -119,6 +120,11 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.LOOP_LAG: _Wording(
         "the load generator's event loop lagged by {lag_ms:ms} at p99 (the limit is {limit_ms:ms})",
         _IDLE_MACHINE,
+    ),
+    Code.CONNECTION_LIMIT: _Wording(
+        "{queued} of {completed:request} waited in the load generator, which had only "
+        "{connections:connection}",
+        "Reduce the load.",
     ),
     Code.DROPPED: _Wording(
         "too many requests were in flight, so the load generator dropped {dropped} of {offered}",

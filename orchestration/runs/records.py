@@ -9,7 +9,7 @@ import dataclasses
 import math
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal, cast, get_args
+from typing import Annotated, Any, Literal, cast, get_args
 
 import msgspec
 from msgspec.structs import force_setattr, replace
@@ -31,15 +31,12 @@ from orchestration.input_files import (
     read_lines,
     why_unreadable,
 )
-from orchestration.load.contract.results import decode_histogram
+from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.runs import released_reasons
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
-
-if TYPE_CHECKING:
-    from hdrh.histogram import HdrHistogram
 
 # From best to worst: a configuration has the status of its worst trial.
 TrialStatus = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
@@ -88,6 +85,7 @@ class MachineUse(msgspec.Struct, frozen=True):
     throttled: float | None = None
     store_cpu_us: float | None = None
     generator_cpu_us: float | None = None
+    crowded: float | None = None
 
 
 class ConfigurationKey(msgspec.Struct, frozen=True):
@@ -355,7 +353,7 @@ class Run(msgspec.Struct, frozen=True):
     timeline: list[TrialSecond] = []
 
 
-def response_histogram(part: OperationRow) -> "HdrHistogram":
+def response_histogram(part: OperationRow) -> LatencyCounts:
     """Return the histogram of an operation's response times."""
     try:
         return decode_histogram(part.histograms["response"])

@@ -38,6 +38,13 @@ STALL_RATIO: Final = 10.0
 # The event loop is probed every 10 ms, so with this mean lag it is held up for this share of time.
 BLOCKED_LAG_MS: Final = 10.0
 BLOCKED_SHARE: Final = 0.5
+# If more requests wait for a connection, that wait is part of the p99.
+QUEUED_SHARE: Final = 0.01
+# The wait is the load generator's if even a store without a queue would keep this share of the
+# connections busy. Otherwise the store has stalled or is overloaded, which is a result.
+NEEDED_CONNECTIONS_SHARE: Final = 0.5
+# An estimate of CPU contention from the use of the cores is rough, so it has an absolute limit too.
+LONGEST_ESTIMATED_WAIT_MS: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +59,7 @@ class Evidence:
         headline_ok: successes of the headline operation.
         receive_delay_ms: how late the generator read answers; both other latencies include it.
         usually_open: how many requests would be in flight on average, by Little's law.
+        needed_connections: the same if no request had to wait for another.
         k: how many followers the headline operation waits for.
         link_wait_ms: how long it waits for them on average if only the links take time.
         sent: the most writes that the store can have counted; None if there may be other clients.
@@ -83,6 +91,9 @@ class Evidence:
     has_ended_early: bool
     parity: ParityStatus
     unconfirmed: int = 0
+    queued: int = 0
+    connections: int = 0
+    needed_connections: float = 0.0
     send_delay_ms: TrialLatency = TrialLatency()  # noqa: RUF009 - it is frozen
     is_custom: bool = False
     has_think_time: bool = False
@@ -99,6 +110,7 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
     rules = (
         _find_invalid,
         _find_miscount,
+        _find_connections,
         _find_generator,
         _find_errors,
         _find_rate,
@@ -147,14 +159,22 @@ def core_wait_share(evidence: Evidence) -> float | None:
 
     The second bound does not hold for a user's own workload. Instead, the time that nodes waited is
     compared with the time for which requests were open.
+
+    If the system does not report waits, nodes with work wait whenever all cores are in use.
     """
     machine, service_ms = evidence.machine, evidence.service_ms.mean
+    if not service_ms:
+        return None
+    elsewhere_ms = evidence.link_wait_ms + (evidence.receive_delay_ms.mean or 0.0)
+    at_nodes = max(1 - elsewhere_ms / service_ms, 0.0)
+    if machine.crowded is not None:
+        return at_nodes * machine.crowded
     # How often the leader has to get a core for a write: to append it, and with k > 0 to commit it.
     turns = 2 if evidence.k else 1
     nodes = [(machine.leader_wait, machine.leader_run, machine.leader_turns, turns)]
     if evidence.k:  # with k=0 a write does not wait for followers
         nodes.append((machine.followers_wait, machine.followers_run, machine.followers_turns, 1))
-    if not service_ms or any(wait is None or run is None for wait, run, _, _ in nodes):
+    if any(wait is None or run is None for wait, run, _, _ in nodes):
         return None
     waited = sum(wait or 0.0 for wait, _, _, _ in nodes)
     ran = sum(run or 0.0 for _, run, _, _ in nodes)
@@ -164,13 +184,18 @@ def core_wait_share(evidence: Evidence) -> float | None:
         # A node's wait is recorded up to 1, although its threads together may wait for longer.
         is_capped = any((wait or 0.0) >= 1 for wait, _, _, _ in nodes)
         return waited / max(waited + ran, 0.0 if is_capped else evidence.usually_open)
-    elsewhere_ms = evidence.link_wait_ms + (evidence.receive_delay_ms.mean or 0.0)
-    at_nodes = max(1 - elsewhere_ms / service_ms, 0.0)
     has_work = waited + ran
     if has_work < 1 and evidence.usually_open:
         at_nodes = min(at_nodes, has_work / (1 - has_work) / evidence.usually_open)
     turns_ms = sum(_turns_wait_ms(*node) for node in nodes)
     return min(at_nodes * waited / has_work, turns_ms / service_ms)
+
+
+def contention_limit(trial: Evidence | TrialRow) -> float:
+    """The largest `core_wait_share` of a valid trial."""
+    if (trial.machine.crowded or 0.0) > FOREIGN_SHARE and trial.service_ms.mean:
+        return min(FOREIGN_SHARE, LONGEST_ESTIMATED_WAIT_MS / trial.service_ms.mean)
+    return FOREIGN_SHARE
 
 
 def _turns_wait_ms(
@@ -258,6 +283,16 @@ def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     return None
 
 
+def _find_connections(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    queued, completed, connections = evidence.queued, evidence.completed, evidence.connections
+    if queued <= QUEUED_SHARE * completed:
+        return None
+    if evidence.needed_connections < NEEDED_CONNECTIONS_SHARE * connections:
+        return None
+    values = {"queued": queued, "completed": completed, "connections": connections}
+    return "generator-bound", Reason(Code.CONNECTION_LIMIT, values)
+
+
 def _is_loop_blocked(evidence: Evidence) -> bool:
     """Whether plain users held up the event loop for longer than a lack of CPU time explains."""
     machine = evidence.machine
@@ -300,7 +335,7 @@ def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 def _find_machine(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     share = core_wait_share(evidence)
-    if share is None or share <= FOREIGN_SHARE:
+    if share is None or share <= contention_limit(evidence):
         return None
     return "machine-bound", Reason(_contention_code(evidence.machine), {"share": share})
 

@@ -36,7 +36,6 @@ from orchestration.load.contract.results import (
     TrialResult,
     merged_row,
     read_trial,
-    require_histograms,
     timeline_path,
 )
 from orchestration.system import processes
@@ -401,7 +400,6 @@ def locust_environment(folder: Path) -> dict[str, str]:
 
     The home directory becomes ``folder``; packages in the user's real home can still be imported.
     """
-    require_histograms()
     home = str(folder.resolve())
     inherited = {
         name: value for name, value in os.environ.items() if not name.upper().startswith("LOCUST_")

@@ -3,7 +3,7 @@
 Linux counts how long a process ran, and how long it was ready to run but waited for a core
 (``/proc/PID/schedstat``, see Documentation/scheduler/sched-stats.rst of the kernel). The wait is
 that of the first thread, in which nodes and Locust do their work. Other systems report only
-CPU time.
+CPU time, from which `_crowded_share` estimates the wait.
 """
 
 import functools
@@ -135,8 +135,11 @@ class MachineWatch:
             )
         ]
         per_request_us = length_ns / 1_000 / max(result.completed, 1)
+        busy = _ratio(in_use, total)
+        lacks_waits = any(math.isnan(node.waited) and not math.isnan(node.ran) for node in leader)
         return MachineUse(
-            busy=_ratio(in_use, total),
+            busy=busy,
+            crowded=_crowded_share(busy) if lacks_waits and busy is not None else None,
             leader_wait=_nan_to_none(max(waits[0], default=math.nan)),
             followers_wait=_ratio(sum(waits[1]), len(followers)),
             leader_run=_nan_to_none(max((process.ran for process in leader), default=math.nan)),
@@ -172,6 +175,14 @@ class _Share(NamedTuple):
         """
         waited = max(self.waited - wake_up_ns * self.turns, 0.0) + stolen * self.ran
         return min(waited if math.isnan(throttled) else max(waited, throttled), 1.0)
+
+
+def _crowded_share(busy: float) -> float:
+    """Estimate for how much of the time all cores were in use, as if they were independent.
+
+    At 50% CPU use, that is 25% with two cores, and 0.4% with eight.
+    """
+    return min(busy, 1.0) ** (psutil.cpu_count() or 1)
 
 
 def _cpu_us(processes: Sequence[_Share], per_request_us: float) -> float | None:
@@ -210,16 +221,24 @@ def _ran_ns(pid: int) -> float:
     return time.clock_gettime_ns(~pid << 3 | 2)
 
 
+@functools.cache
+def _has_schedstat() -> bool:
+    """Some Linux kernels and sandboxes lack it too."""
+    return sys.platform == "linux" and Path("/proc/self/schedstat").exists()
+
+
 def _turns(schedstat: Path) -> tuple[float, float]:
     """How long a process was ready to run without a core, in ns, and how often (Linux)."""
-    return read_turns(schedstat) if sys.platform == "linux" else (math.nan, math.nan)
+    return read_turns(schedstat) if _has_schedstat() else (math.nan, math.nan)
 
 
 def _core_times() -> tuple[float, float, float]:
     """Time of all cores together: in use, stolen by the hypervisor, total."""
     times = psutil.cpu_times()._asdict()
     # Linux includes the time of guests in that of users (proc_stat(5)).
-    total = sum(spent for name, spent in times.items() if not name.startswith("guest"))
+    # Windows includes that of interrupts in that of the system.
+    included = ("guest", "guest_nice", "interrupt", "dpc")
+    total = sum(spent for name, spent in times.items() if name not in included)
     stolen = times.get("steal", 0.0)
     return total - times["idle"] - times.get("iowait", 0.0) - stolen, stolen, total
 
@@ -246,7 +265,7 @@ class ProcessTree:
 
     def sample(self) -> tuple[float, float, float]:
         """Their time on cores and waiting for one, in ns, and how often they got one, added up."""
-        if sys.platform != "linux":
+        if not _has_schedstat():
             return _ran_ns(self._pid), math.nan, math.nan
         for pid, thread in _threads(self._pid):
             with suppress(OSError, ValueError):  # the thread has ended

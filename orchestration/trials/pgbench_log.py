@@ -14,9 +14,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.results import (
     QUANTITIES,
-    LatencyCounts,
     OperationResult,
     TimelineRow,
     TrialResult,
@@ -88,7 +88,7 @@ class _Operation:
         return OperationResult(
             ok=self.latencies["response"].total,
             errors=dict(self.errors),
-            histograms={name: counts.to_histogram() for name, counts in self.latencies.items()},
+            histograms=self.latencies,
         )
 
 
@@ -134,7 +134,8 @@ class LogRecorder:
         self._reported_seconds = self._in_flight = 0
         self._recorded = self._dropped = self._ok_in_window = 0
         self._open_at_start = self._open_at_end = 0
-        self._pauses = self._paused_us = 0
+        self._pauses = self._paused_us = self._queued = 0
+        self._fastest_ms: dict[str, float] = {}
 
     @property
     def window_us(self) -> tuple[int, int]:
@@ -189,6 +190,9 @@ class LogRecorder:
             open_at_start=self._open_at_start + unsent_before,
             open_at_end=self._open_at_end + unsent_before + unsent,
             pause_ms=self._paused_us / self._pauses / 1_000 if self._pauses else None,
+            queued=self._queued,
+            connections=sum(len(thread.free_us) for thread in self._threads),
+            fastest_ms=self._fastest_ms,
         )
 
     def _begin(self) -> None:
@@ -204,11 +208,13 @@ class LogRecorder:
             self.add(thread, transactions)
 
     def _record(self, thread: _Thread, transaction: Transaction) -> None:
-        client, _, due_us, _, end_us, failure = transaction
+        client, script, due_us, start_us, end_us, failure = transaction
         thread.last_end_us = end_us
         free_us, thread.free_us[client] = thread.free_us.get(client), end_us
         if not failure:
             thread.last_due_us = max(thread.last_due_us, due_us)
+            name, took_ms = self._plan.names[script], (end_us - start_us) / 1_000
+            self._fastest_ms[name] = min(self._fastest_ms.get(name, math.inf), took_ms)
         self._count_in_second(transaction)
         is_measured = self._window_start_us <= due_us < self._window_end_us
         if failure == SKIPPED:
@@ -240,6 +246,8 @@ class LogRecorder:
             if free_us is not None:
                 self._pauses += 1
                 self._paused_us += max(start_us - free_us, 0)
+        elif free_us is not None and free_us > due_us:
+            self._queued += 1
 
     def _count_in_second(self, transaction: Transaction) -> None:
         self._seconds[self._second_of(transaction.due_us)].due += 1

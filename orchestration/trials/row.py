@@ -37,6 +37,7 @@ _COPIED = (
     "generator_cpu_share",
     "generator_lag_ms",
     "pause_ms",
+    "queued",
 )
 
 
@@ -95,6 +96,9 @@ def trial_row(
         has_ended_early=result.ended_early,
         parity=observed.parity.status,
         unconfirmed=observed.unconfirmed,
+        queued=result.queued,
+        connections=result.connections,
+        needed_connections=_needed_connections(result, {headline: wait.mean_ms}),
         send_delay_ms=latencies["send_delay_ms"],
         is_custom=scenario.custom is not None,
         has_think_time=scenario.has_plain_users,
@@ -126,7 +130,7 @@ def trial_row(
         "followers": followers,
         "started_at": started_at,
         **{name: getattr(result, name) for name in _COPIED},
-        "uncorrected_samples": main.histograms["uncorrected"].get_total_count(),
+        "uncorrected_samples": main.histograms["uncorrected"].total,
         "samples": total.ok,
         "errors": dict(total.errors),
         "offered_rate": result.offered_rate_per_s,
@@ -142,6 +146,15 @@ def trial_row(
             reason, renamed.engine_field(scenario.cluster.engine, scenario.cluster.place)
         ),
     }
+
+
+def _needed_connections(result: TrialResult, link_waits_ms: Mapping[str, float]) -> float:
+    """How many requests would be in flight on average if none had to wait for another."""
+    busy_ms = sum(
+        part.completed * max(result.fastest_ms.get(name, 0.0), link_waits_ms.get(name, 0.0))
+        for name, part in result.operations.items()
+    )
+    return busy_ms / 1_000 / result.measured_s if result.measured_s else 0.0
 
 
 def _with_total(
@@ -219,7 +232,7 @@ def at_quorum(result: TrialResult, k: int, waits: Counter[tuple[int, float]]) ->
             name: histogram if name == "send_delay" else delayed(histogram, waits_ms)
             for name, histogram in part.histograms.items()
         }
-        ok = histograms["response"].get_total_count()
+        ok = histograms["response"].total
         errors = dict(Counter(part.errors) + Counter(outcome_unknown=part.ok - ok))
         return OperationResult(ok=ok, errors=errors, histograms=histograms)
 

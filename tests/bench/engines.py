@@ -8,7 +8,10 @@ import sqlite3
 import struct
 from typing import TYPE_CHECKING, Protocol, cast
 
-from rocksdict import DBRecoveryMode, Options, Rdict, WriteBatch, WriteOptions
+from tests.features import HAS_DISK
+
+if HAS_DISK:
+    from rocksdict import DBRecoveryMode, Options, Rdict, WriteBatch, WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

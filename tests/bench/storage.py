@@ -10,10 +10,10 @@ from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-import uvloop
 from rich.table import Table
 
 from tests.bench.engines import ENTRY_BYTES, engines, has_lmdb
+from tests.campaigns.client import new_event_loop
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -93,8 +93,8 @@ def threaded_ms(engine: Engine, size: int) -> float:
             taken_ns.append(time.perf_counter_ns() - start_ns)
         return statistics.median(taken_ns) / 1e6
 
-    with ThreadPoolExecutor(1) as pool:
-        return uvloop.run(commit_all(pool))
+    with ThreadPoolExecutor(1) as pool, asyncio.Runner(loop_factory=new_event_loop) as runner:
+        return runner.run(commit_all(pool))
 
 
 def _measure_threads(bench: Bench) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.load.contract.results import decode_histogram, new_histogram
+from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from tests.cluster.background import tool
 from tests.cluster.shop_script import DELAY_MS, documented_script
 from tests.docs.pages import ROOT
@@ -24,12 +24,12 @@ def added_ms(rows, name):
     """Compares the fastest requests, which waited least for a CPU."""
     fastest_ms = []
     for k in (0, 1):
-        merged = new_histogram()
+        merged = LatencyCounts()
         for row in rows:
             if row["k"] == k and name in row["operations"]:
-                merged.add(decode_histogram(row["operations"][name]["histograms"]["response"]))
-        assert merged.get_total_count() >= 10
-        fastest_ms.append(merged.get_value_at_percentile(10) / 1e6)
+                merged.add_all(decode_histogram(row["operations"][name]["histograms"]["response"]))
+        assert merged.total >= 10
+        fastest_ms.append(merged.upper_percentiles_ns([10])[0] / 1e6)
     return fastest_ms[1] - fastest_ms[0]
 
 

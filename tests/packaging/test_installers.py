@@ -1,18 +1,20 @@
 """The package installs from each kind of source, and on each platform without a compiler."""
 
 import re
+import sys
 
 import pytest
 
 from kv_app import __version__
-from tests.cluster.drill import advice
 from tests.cluster.tool import ROOT
 from tests.orchestration.cli.installing import PROGRAM, follow_advice_of_runner, write_wheel
-from tests.packaging.user import GIT_URL, SHORT_SWEEP, User, build_distributions
+from tests.packaging.user import GIT_URL, User
 
+PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 PLATFORMS = (
     "x86_64-pc-windows-msvc",
     "aarch64-apple-darwin",
+    "x86_64-apple-darwin",
     "x86_64-manylinux_2_28",
     "aarch64-manylinux_2_28",
 )
@@ -23,13 +25,41 @@ def user(tmp_path):
     return User(tmp_path)
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("python", PYTHONS)
 @pytest.mark.parametrize("platform", PLATFORMS)
 def test_dependencies_have_wheels(user, platform, python):
     """Installers prefer a newer sdist to an older wheel, so the versions are chosen first."""
     resolve = f"uv pip compile --quiet --python-platform {platform} --python-version {python}"
     user.run(f"{resolve} {ROOT}/pyproject.toml --output-file chosen.txt")
     assert "psycopg-binary==" in user.run(f"{resolve} --only-binary :all: chosen.txt")
+
+
+@pytest.mark.parametrize("python", PYTHONS)
+@pytest.mark.parametrize("platform", PLATFORMS)
+def test_locks_have_wheels(user, platform, python):
+    target = f"--target unused --python-platform {platform} --python-version {python}"
+    for lock in sorted((ROOT / "requirements").glob("*.txt")):
+        chosen = user.run(f"uv pip install --dry-run --only-binary :all: {target} -r {lock}")
+        assert ("rocksdict==" in chosen) == (python != "3.15" and lock.stem != "uv")
+
+
+def test_older_python_is_refused_with_a_command_that_works(user, require_program):
+    user.run(f"git clone --quiet {ROOT} .")
+    require_program("python3.14")  # otherwise uv would download it
+    nox = f"uvx --python {require_program('python3.9')} nox"
+    refusal = user.run(f"{nox} -s sweep -- --dry-run --label 'a b'", exit_codes=(1,))
+    sentence, _, command = refusal.splitlines()[-1].partition(": ")
+    assert sentence == "Quorumeter needs Python 3.11 or newer, so run this instead"
+    assert not (user.folder / ".nox" / "bench").exists()
+    assert "Session sweep was successful" in user.run(command)
+
+
+def test_imitated_windows_on_arm_is_refused_with_a_python_that_uv_offers(user):
+    imitation = "import nox, sysconfig; sysconfig.get_platform = lambda: 'win-arm64'; nox.main()"
+    nox = f'{sys.executable} -c "{imitation}" -f {ROOT}/noxfile.py'
+    python = re.search(r"--python (\S+) nox", user.run(f"{nox} -s tests", exit_codes=(1,)))[1]
+    offered = user.run(f"uv python list --offline --all-platforms --all-arches {python}")
+    assert "windows-x86_64" in offered
 
 
 def test_uvx_runs_it_from_a_git_url_with_the_released_extras(user):
@@ -46,23 +76,3 @@ def test_pipx_run_gets_packages_by_an_option(user):
     user.run("pipx upgrade-shared")  # its own pip is all that may come from the index
     user.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(user.folder)}
     follow_advice_of_runner(user.run, "pipx run", f"--backend pip --spec {wheel} quorumeter")
-
-
-def test_without_hdrhistogram_a_drill_works_and_a_sweep_says_what_to_install(user, tmp_path):
-    """This is the installation that Linux on ARM gets."""
-    sdist, _ = build_distributions(tmp_path / "dist")
-    user.run(f"uv tool install {sdist}")
-    user.run('uv pip uninstall --python "$(uv tool dir)/quorumeter" hdrhistogram')
-    refusal = user.run(f"quorumeter {SHORT_SWEEP}", exit_codes=(64,))
-    assert not (user.folder / "reports").exists()
-
-    started = user.run("quorumeter up --followers 3 --k 2 --delay 0")
-    try:
-        url = re.search(r"Leader\s+(http://\S+)", started)[1]
-        user.run(f"quorumeter drill {url} --trigger '{advice.KV_CRASH}' --settle 1s --yes")
-    finally:
-        user.run("quorumeter down")
-    assert (user.summary["failovers"], user.summary["lost"]) == (1, 0)
-
-    user.run(refusal.rpartition(": ")[2])
-    user.assert_sweep_works()

@@ -36,7 +36,7 @@ def commands_of(job):
             yield command
             continue
         included = [entry[variable[1]] for entry in matrix.get("include", [])]
-        for value in matrix.get(variable[1], included):
+        for value in (*matrix.get(variable[1], ()), *included):
             yield command.replace(variable[0], value)
 
 
@@ -46,6 +46,7 @@ def test_own_workflow_runs_only_nox_sessions_and_documented_commands():
     jobs = yaml.safe_load(OWN_WORKFLOW.read_bytes())["jobs"].values()
     commands = {command for job in jobs for command in commands_of(job)}
     assert "pipx run nox -s platform" in commands
+    assert all("pipx run nox -s tests" in commands_of(job) for job in jobs)
     pages = (ROOT / "README.md").read_text() + (ROOT / "docs/guides/installation.md").read_text()
     assert [command for command in commands - nox_commands if command not in pages] == []
 

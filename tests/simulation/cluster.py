@@ -33,7 +33,7 @@ from kv_app.roles.opening import FIRST_EPOCH, Opening
 from kv_app.roles.write_path import WritePath
 from kv_app.settings import Settings
 from kv_app.storage import database, group_commit, quarantine
-from tests.simulation.disk import Batch, Disk, SlowSyncs, mount
+from tests.simulation.disk import Disk, SlowSyncs, mount
 from tests.simulation.history import (
     COLD_KEYS,
     HOT_KEYS,
@@ -280,7 +280,6 @@ class Cluster:
                 (group_commit, "INLINE_SYNC_NS", -1),
                 (group_commit, "CHECKPOINT_EVERY", 4),
                 (database, "MAX_KEYS", 2),
-                (database, "WriteBatch", Batch),
                 (state, "BUCKETS", 4),
                 (snapshot, "BUCKETS", 4),
                 (catch_up, "BUCKETS", 4),

@@ -21,8 +21,7 @@ Change = tuple[str, bytes, bytes]
 class Batch:
     """Replaces ``rocksdict.WriteBatch``."""
 
-    def __init__(self, *, raw_mode: bool = True) -> None:
-        assert raw_mode
+    def __init__(self) -> None:
         self.changes: list[Change] = []
 
     def put(self, key: bytes, value: bytes) -> None:
@@ -91,7 +90,7 @@ class Database:
         self._now.values = dict(disk.durable.values)
         self.is_dead = False
 
-    def write(self, batch: Batch, _options: object) -> None:
+    def write(self, batch: Batch) -> None:
         if not self.is_dead:
             self._now.apply(batch.changes)
             self._disk.unsynced.append(batch.changes)
@@ -150,8 +149,8 @@ def mount(disk: Disk, hard_state: HardState) -> Storage:
     engine: Any = Database(disk)
     record = engine.get(records.META)
     if record is not None:
-        return Storage(engine, records.decode_meta(record))
-    fresh = Storage(engine, hard_state)
+        return Storage(engine, Batch, records.decode_meta(record))
+    fresh = Storage(engine, Batch, hard_state)
     fresh.save(hard_state)
     return fresh
 

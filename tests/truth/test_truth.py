@@ -9,13 +9,9 @@ from http.client import HTTPConnection
 import numpy as np
 import pytest
 
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.plan import MIN_VALUE_BYTES, NS_PER_S, LoadPlan, Share
-from orchestration.load.contract.results import (
-    QUANTITIES,
-    OperationResult,
-    TrialResult,
-    new_histogram,
-)
+from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.workload import arrival_offsets_ns, value_maker
 from orchestration.runs.records import MachineUse
 from tests.truth.__main__ import finding_of, true_times
@@ -31,9 +27,9 @@ RIGHT, WRONG = Figure(10.2, 10.0, 10.0, is_quoted=True), Figure(10.4, 10.0, 10.0
 
 def histogram_of(values):
     """The values as the load generator reports them."""
-    histogram = new_histogram()
+    histogram = LatencyCounts()
     for value in values.tolist():
-        histogram.record_value(value)
+        histogram.add(value)
     return histogram
 
 
@@ -58,7 +54,7 @@ def simulated(number, factor):
     is_measured = due_ns >= window_start_ns
     latencies = histogram_of((factor * (answered_ns - due_ns)[is_measured]).astype(int))
     measured = int(is_measured.sum())
-    histograms = dict.fromkeys(QUANTITIES, latencies) | {"send_delay": new_histogram()}
+    histograms = dict.fromkeys(QUANTITIES, latencies) | {"send_delay": LatencyCounts()}
     result = TrialResult(
         operations={"write": OperationResult(ok=measured, errors={}, histograms=histograms)},
         offered=measured,
@@ -148,7 +144,7 @@ def test_percentile_has_the_rank_of_histograms():
     values = np.random.default_rng(3).permutation(np.arange(1, 1_235))
     histogram = histogram_of(values)
     for level in (50.0, 95.0, 99.0):
-        assert percentile(values, level) == histogram.get_value_at_percentile(level)
+        assert percentile(values, level) == histogram.upper_percentiles_ns([level])[0]
 
 
 def test_only_requests_that_were_due_in_the_window_count():

@@ -182,6 +182,7 @@ def chaos(
 
 
 def check_engine(plan: ChaosPlan) -> None:
+    plan.engine.check_installation(plan.cluster)
     if why_not := availability(find(plan.cluster.engine)).why_not:
         raise ClusterError(why_not)
 

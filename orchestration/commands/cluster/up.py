@@ -41,6 +41,7 @@ def up(
         )
     spec = _spec_of(request, port, data_dir)
     quorum = _initial_quorum(request, spec, quorum)
+    engine.check_installation(spec)
     if why_not := availability(engine).why_not:
         raise ClusterError(why_not)
     with SignalGuard(watch_parent=True) as guard:

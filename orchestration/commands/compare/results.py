@@ -332,7 +332,7 @@ TRIAL_FACTS = (
     "warmup_s",
     "duration_s",
 )
-ENVIRONMENT = (*HARDWARE, "kernel", "python", "locust", "hdrhistogram")
+ENVIRONMENT = (*HARDWARE, "kernel", "python", "locust")
 # A difference in these explains a change less often than any other, so it is listed last.
 MINOR_SETTINGS = ("duration_s", "warmup_s")
 

@@ -21,7 +21,6 @@ from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
-from orchestration.load.contract.results import new_histogram
 from orchestration.report.media import print_document
 from orchestration.runner.clusters import password_of
 from orchestration.runner.index import write_index
@@ -66,7 +65,6 @@ def run(
     try:
         state = primary.state()
         _show_state(console, state, primary.leader_url)
-        new_histogram()  # fails now, not after the observation, if hdrhistogram is missing
         estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, command)
     finally:
         primary.stop()

@@ -17,7 +17,7 @@ import msgspec
 import numpy as np
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
-from orchestration.load.contract.results import new_histogram
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.text import count, ms
 
 if TYPE_CHECKING:
@@ -255,9 +255,9 @@ def _contention(
 def _wait_fields(
     observed: Waits, wait_s: NDArray[np.float64], per_flush: float, *, hangs: bool
 ) -> dict[str, Any]:
-    histogram = new_histogram()
+    histogram = LatencyCounts()
     for wait_ns in (1e9 * wait_s).astype(int).tolist():
-        histogram.record_value(wait_ns)
+        histogram.add(wait_ns)
     wait_ms = describe_ms(histogram)
     for name in FIGURES:
         if hangs or len(wait_s) < SAMPLES_NEEDED.get(name, 1):

@@ -51,7 +51,7 @@ def _pooled(row: TrialRow, names: set[str]) -> TrialRow:
     other_operations[OTHER_REQUESTS] = OperationRow(
         ok=sum(part.ok for part in parts),
         errors=sum((Counter(part.errors) for part in parts), Counter()),
-        histograms={"response": histogram.encode().decode()},
+        histograms={"response": histogram.encode()},
     )
     return replace(row, operations=other_operations)
 

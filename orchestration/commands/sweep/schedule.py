@@ -129,4 +129,6 @@ def is_distorted(row: TrialRow) -> bool:
     if row.status == "invalid":
         # Without a single planned request, the load process left no result.
         return row.cause.code == Code.ENDED_EARLY or not row.offered
+    if row.cause.code == Code.CONNECTION_LIMIT:
+        return False  # a repeat would have no more connections
     return row.status in {"machine-bound", "generator-bound"}

@@ -15,9 +15,10 @@ from orchestration.commands.web.view import Card, Failover, View
 from orchestration.config.custom_workload import CustomKind
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.status import NodeState
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.live import Named, Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
-from orchestration.load.contract.results import OTHER_REQUESTS, LatencyCounts
+from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, ms
 
 GENTLE_RATE = "50"

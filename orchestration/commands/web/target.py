@@ -63,6 +63,7 @@ def _open(
             f"The live page cannot use {option} with an existing {engine.display_name} cluster. "
             "Omit the option, or use quorumeter sweep."
         )
+    engine.check_installation(spec)
     if not is_attached and (why_not := availability(engine).why_not):
         raise ClusterError(why_not)
     ask_consent(spec, request, own_workload=own_workload)

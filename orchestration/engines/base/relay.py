@@ -45,6 +45,7 @@ from typing import TYPE_CHECKING, Any
 import psutil
 
 from orchestration.json_lines import Channel
+from orchestration.load.contract.sleeping import sleep_until
 from orchestration.system import processes
 
 if TYPE_CHECKING:
@@ -231,8 +232,7 @@ def _send_due(waiting: SimpleQueue[tuple[float, bytes]], sink: socket.socket) ->
     with suppress(OSError):
         while True:
             due_s, data = waiting.get()
-            if (left_s := due_s - time.perf_counter()) > 0:
-                time.sleep(left_s)
+            sleep_until(due_s)
             if not data:
                 break
             sink.sendall(data)

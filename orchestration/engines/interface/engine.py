@@ -336,6 +336,9 @@ class Engine:
         """Whether local nodes need a data folder at this acknowledgment level."""
         return self.needs_disk or ack != "memory"
 
+    def check_installation(self, spec: ClusterSpec) -> None:
+        """Raise a UsageError if a valid cluster needs a package that is not installed here."""
+
     def quorums(self, followers: int, acks: Iterable[str] = ()) -> range:
         """The possible values of k. A majority of 3 members is the leader and k=1."""
         if "majority" in acks:

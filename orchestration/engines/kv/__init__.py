@@ -1,5 +1,6 @@
 """The engine kv: the built-in store, whose nodes are in ``kv_app``."""
 
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
 from orchestration.analysis.guarantees import majority_of, majority_quorum
@@ -55,6 +56,13 @@ class BuiltInStore(Engine):
             raise UsageError(
                 "--replica does not apply to the built-in store, in which every follower counts "
                 "toward k. Omit --replica."
+            )
+
+    def check_installation(self, spec: ClusterSpec) -> None:
+        if spec.place == "local" and spec.ack == "fsync" and not find_spec("rocksdict"):
+            raise UsageError(
+                "The built-in store needs the package rocksdict to store data on disk, and it is "
+                "not installed. Install Quorumeter with Python 3.11 to 3.14, where it is included."
             )
 
 

@@ -1,4 +1,4 @@
-"""The results of load processes: their files, merged results, and counts of latencies.
+"""The results of load processes: their files, and how they are merged.
 
 Each process appends a row per second to its `timeline-<index>.csv`, and at the end writes a
 `process-<index>.json` (a `TrialResult`). Merging adds histograms, so that a trial's percentiles do
@@ -10,15 +10,12 @@ from __future__ import annotations
 import math
 import os
 from collections import Counter
-from contextlib import suppress
-from dataclasses import dataclass
-from importlib import import_module
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 import msgspec
 
-with suppress(ModuleNotFoundError):  # it has no wheel for Linux on ARM
-    from hdrh.histogram import HdrHistogram
+from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -46,17 +43,6 @@ def pooled_names(counts: Mapping[str, int]) -> dict[str, list[str]]:
     return pools
 
 
-def require_histograms() -> None:
-    """Raises ModuleNotFoundError without hdrhistogram; `cli/exit_codes.py` explains that."""
-    import_module("hdrh")
-
-
-def new_histogram() -> HdrHistogram:
-    """From 1 ns to 1 h, with 3 significant digits."""
-    require_histograms()
-    return HdrHistogram(1, 3600 * 1_000_000_000, 3)
-
-
 @dataclass(frozen=True, slots=True)
 class OperationResult:
     """The results of one operation's requests that were due after the warm-up."""
@@ -66,7 +52,7 @@ class OperationResult:
     # Of the successes, in ns, by `QUANTITIES`: response (end - intended start), service (end -
     # actual start), send_delay (actual - intended start), uncorrected (the service times that
     # clients would measure if each waited for its answers, see `load/measuring/waiting.py`).
-    histograms: dict[str, HdrHistogram]
+    histograms: dict[str, LatencyCounts]
 
     @property
     def completed(self) -> int:
@@ -76,13 +62,13 @@ class OperationResult:
     def merged(cls, parts: Iterable[Self]) -> Self:
         ok = 0
         errors: dict[str, int] = {}
-        histograms = {name: new_histogram() for name in QUANTITIES}
+        histograms = {name: LatencyCounts() for name in QUANTITIES}
         for part in parts:
             ok += part.ok
             for code, count in part.errors.items():
                 errors[code] = errors.get(code, 0) + count
             for name, histogram in histograms.items():
-                histogram.add(part.histograms[name])
+                histogram.add_all(part.histograms[name])
         return cls(ok=ok, errors=errors, histograms=histograms)
 
 
@@ -123,6 +109,10 @@ class TrialResult:
     sent_arrivals: tuple[tuple[int, int, int], ...] = ()
     # The mean lag; None unless the event loop was probed at regular intervals.
     generator_mean_lag_ms: float | None = None
+    queued: int = 0  # requests that had to wait for one of the generator's connections
+    connections: int = 0  # how many connections it had when the first of them waited
+    # The shortest latency of each operation, warm-up included: what it takes without any queue.
+    fastest_ms: dict[str, float] = field(default_factory=dict)
 
     @property
     def completed(self) -> int:
@@ -180,15 +170,19 @@ class TrialResult:
             generator_lag_ms=max((part.generator_lag_ms for part in parts), default=0.0),
             generator_mean_lag_ms=max(mean_lags_ms, default=None),
             window_start_ns=min((part.window_start_ns for part in parts), default=0),
+            queued=sum(part.queued for part in parts),
+            connections=sum(part.connections for part in parts),
+            fastest_ms={
+                name: min(part.fastest_ms.get(name, math.inf) for part in parts)
+                for name in sorted({name for part in parts for name in part.fastest_ms})
+            },
             pause_ms=_mean_pause_ms(parts),
             has_arrival_times=bool(parts) and all(part.has_arrival_times for part in parts),
             sent_arrivals=tuple(sorted(span for part in parts for span in part.sent_arrivals)),
         )
 
     def to_json(self) -> dict[str, Any]:
-        document: dict[str, Any] = msgspec.to_builtins(
-            self, enc_hook=lambda histogram: histogram.encode().decode()
-        )
+        document: dict[str, Any] = msgspec.to_builtins(self, enc_hook=LatencyCounts.encode)
         return document
 
 
@@ -206,16 +200,6 @@ def _mean_pause_ms(parts: Sequence[TrialResult]) -> float | None:
     pauses = [(part.pause_ms, part.completed) for part in parts if part.pause_ms is not None]
     requests = sum(count for _, count in pauses)
     return sum(pause * count for pause, count in pauses) / requests if requests else None
-
-
-def decode_histogram(text: str) -> HdrHistogram:
-    """Decodes a histogram in HdrHistogram's V2 compressed format, as base64."""
-    require_histograms()
-    try:
-        return HdrHistogram.decode(text)
-    # hdrh documents no errors; it raises its own and those of binascii, zlib and struct.
-    except Exception as error:
-        raise ValueError(f"{text[:40]!r} is not an encoded HdrHistogram ({error})") from error
 
 
 def read_process(path: Path) -> TrialResult:
@@ -330,61 +314,3 @@ def _parse_row(line: str) -> TimelineRow:
     """Rows of earlier versions lack the last columns."""
     kinds: Any = (float, *[int] * 6, *[float] * 3, str, float)
     return TimelineRow(*(kind(cell) for kind, cell in zip(kinds, line.split(","), strict=False)))
-
-
-# With 3 significant digits, HdrHistogram has 2048 sub-buckets (11 bits).
-_SUB_BUCKET_BITS = 11
-
-
-class LatencyCounts:
-    """A histogram as a dictionary of the buckets in use.
-
-    Its buckets are HdrHistogram's (from 1 ns, 3 digits), so `to_histogram` loses nothing. It
-    computes a second's percentiles in microseconds. HdrHistogram would delay requests meanwhile,
-    since it goes through all of its 33,000 counters.
-    """
-
-    __slots__ = ("_counts",)
-
-    def __init__(self, counts: dict[int, int] | None = None) -> None:
-        self._counts = counts or {}
-
-    def add(self, value_ns: int) -> None:
-        shift = value_ns.bit_length() - _SUB_BUCKET_BITS
-        if shift > 0:
-            value_ns = value_ns >> shift << shift
-        counts = self._counts
-        counts[value_ns] = counts.get(value_ns, 0) + 1
-
-    def add_all(self, other: LatencyCounts) -> None:
-        counts = self._counts
-        for value_ns, count in other._counts.items():
-            counts[value_ns] = counts.get(value_ns, 0) + count
-
-    @property
-    def total(self) -> int:
-        return sum(self._counts.values())
-
-    def items(self) -> Iterable[tuple[int, int]]:
-        """Each bucket's lowest value, and the number of values in it."""
-        return self._counts.items()
-
-    def percentiles_ns(self, percents: Iterable[float]) -> list[int]:
-        """The values at ascending percentiles (0 to 100], exact to 0.1%; all 0 without values."""
-        buckets = sorted(self._counts.items())
-        total = self.total
-        return [_value_at(buckets, max(round(total * percent / 100), 1)) for percent in percents]
-
-    def to_histogram(self) -> HdrHistogram:
-        histogram = new_histogram()
-        for value_ns, count in self._counts.items():
-            histogram.record_value(value_ns, count)
-        return histogram
-
-
-def _value_at(buckets: list[tuple[int, int]], rank: int) -> int:
-    for value_ns, count in buckets:
-        rank -= count
-        if rank <= 0:
-            return value_ns
-    return 0

@@ -114,6 +114,10 @@ class Driver(ABC):
     def ask(self, operation: Any) -> Any:
         """Executes an operation; returns its outcome, or raises its DriverError."""
 
+    def connection_limit(self) -> int:
+        """How many operations can be in flight before others wait for them; 0 if unknown."""
+        return 0
+
     @abstractmethod
     def followers(self) -> list[str]:
         """The targets of the nodes that the leader replicates to."""

@@ -112,6 +112,9 @@ class MongoDriver(Driver):
                     self._keys.delete_one({"_id": operation.key})
         return Committed(None, None)
 
+    def connection_limit(self) -> int:
+        return self._client.options.pool_options.max_pool_size or 0
+
     def followers(self) -> list[str]:
         """The members that serve reads; one behind a relay has its own address in a tag."""
         me = self._command("hello")["me"]

@@ -90,6 +90,9 @@ class PooledDriver(Driver, Generic[C]):
         """Empty: a primary does not know at which addresses clients reach its replicas."""
         return []
 
+    def connection_limit(self) -> int:
+        return len(self._open) if self._is_full() else 0
+
     def _is_full(self) -> bool:
         """Whether the pool has as many connections as the server has free, such as 5 of 10."""
         return 0 < len(self._open) >= self._free

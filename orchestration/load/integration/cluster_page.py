@@ -21,7 +21,7 @@ from werkzeug.wrappers import Request
 
 from orchestration import json_lines
 from orchestration.load.contract import live
-from orchestration.load.contract.results import LatencyCounts
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.integration.web_guard import own_names, why_foreign
 
 if TYPE_CHECKING:

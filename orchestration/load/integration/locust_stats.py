@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from locust.env import Environment
     from locust.stats import RequestStats
 
-    from orchestration.load.contract.results import LatencyCounts
+    from orchestration.load.contract.histogram import LatencyCounts
     from orchestration.load.measuring.recorder import Ended
     from orchestration.load.sending.client import Exchange
 

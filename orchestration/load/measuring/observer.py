@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any
 import gevent
 from locust.exception import CatchResponseError
 
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
-from orchestration.load.contract.results import LatencyCounts
 from orchestration.load.measuring.recorder import Recorder
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
 

@@ -10,10 +10,10 @@ import math
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.results import (
     OTHER_REQUESTS,
     QUANTITIES,
-    LatencyCounts,
     OperationResult,
     TimelineRow,
     TimelineWriter,
@@ -72,9 +72,8 @@ def _result_of(parts: Sequence[_Measured]) -> OperationResult:
         errors.update(part.errors)
         for name, counts in latencies.items():
             counts.add_all(getattr(part, name))
-    histograms = {name: counts.to_histogram() for name, counts in latencies.items()}
     ok = sum(part.ok for part in parts)
-    return OperationResult(ok=ok, errors=dict(errors), histograms=histograms)
+    return OperationResult(ok=ok, errors=dict(errors), histograms=latencies)
 
 
 class Recorder:
@@ -109,6 +108,8 @@ class Recorder:
         self._late_ns = self._window_end_ns if has_late_requests else math.inf
         self._dropped = self._completed = self._written = self.recorded = 0
         self._open_at_start = self._open_at_end = self._ok_in_window = 0
+        self._queued = self._connections = 0
+        self._fastest_ms: dict[str, float] = {}
         self._last_end_ns = start_ns
         self._names: set[str] = set()
         self._second: dict[str, Ended] = {}
@@ -119,7 +120,7 @@ class Recorder:
         self._second_dropped += 1
         self._dropped += intended_ns >= self._window_start_ns
 
-    def take(self, exchanges: Iterable[Exchange]) -> None:
+    def take(self, exchanges: Iterable[Exchange]) -> None:  # noqa: C901 - calls would slow it
         if self._on_requests is not None:
             self._on_requests(exchanges)
         window_start_ns, window_end_ns = self._window_start_ns, self._window_end_ns
@@ -148,6 +149,9 @@ class Recorder:
                 self._open_at_start += end_ns >= window_start_ns
                 continue
             self._completed += 1
+            if exchange.queued_behind:
+                self._queued += 1
+                self._connections = self._connections or exchange.queued_behind
             self._last_end_ns = max(self._last_end_ns, end_ns)
             measured = self._measured[operation]
             if error is not None:
@@ -170,6 +174,7 @@ class Recorder:
     def take_second(self, at_ns: int, in_flight: int) -> tuple[TimelineRow, Mapping[str, Ended]]:
         """The requests since the last call: all in a row, and those of each operation."""
         self._written += self._written_in_second()
+        self._note_fastest()
         ended, self._second = self._second, {}
         dropped, self._second_dropped = self._second_dropped, 0
         before, self._was_in_flight = self._was_in_flight, in_flight
@@ -205,6 +210,7 @@ class Recorder:
             unfinished: requests that are still in flight.
             stopped_ns: when the run was stopped; None if it has ended as planned.
         """
+        self._note_fastest()
         still_open = [
             exchange.intended_ns >= self._window_start_ns
             for exchange in unfinished
@@ -229,7 +235,16 @@ class Recorder:
             open_at_start=self._open_at_start + still_open.count(False),
             open_at_end=self._open_at_end + len(still_open),
             window_start_ns=self._window_start_ns,
+            queued=self._queued,
+            connections=self._connections,
+            fastest_ms=dict(self._fastest_ms),
         )
+
+    def _note_fastest(self) -> None:
+        for name, ended in self._second.items():
+            if buckets := ended.response.items():
+                fastest_ms = min(buckets)[0] / NS_PER_MS
+                self._fastest_ms[name] = min(self._fastest_ms.get(name, math.inf), fastest_ms)
 
     def _written_in_second(self) -> int:
         parts = (self._second[name] for name in WRITING if name in self._second)

@@ -307,7 +307,7 @@ def _log_summary(result: TrialResult) -> None:
         logger.warning("Nothing was measured, because no request was scheduled after the warm-up.")
     for name, operation in result.operations.items():
         response = operation.histograms["response"]
-        p50_ns, p99_ns = (response.get_value_at_percentile(percent) for percent in (50, 99))
+        p50_ns, p99_ns = response.upper_percentiles_ns((50, 99))
         causes = ", ".join(f"{code}: {number}" for code, number in operation.errors.items())
         logger.info(
             "%s: %d succeeded, %d failed%s, %d dropped; latency p50 %.2f ms, p99 %.2f ms",

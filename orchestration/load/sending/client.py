@@ -17,7 +17,8 @@ import gevent.monkey
 from gevent import get_hub
 from greenlet import getcurrent, greenlet  # type: ignore[import-untyped]
 
-from orchestration.load.contract.results import LatencyCounts
+from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.sleeping import SLEEP_SHARE
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
 
 if TYPE_CHECKING:
@@ -54,6 +55,7 @@ class Exchange:
         is_uncorrected: whether it counts for the uncorrected latency (see `WaitingClients`).
         user: its sender in a closed loop.
         node: the receiver of `ready`, the encoded operation; `make_ready` sets both.
+        queued_behind: how many connections were busy if it had to wait for one; otherwise 0.
         asks_leader: whether functions of scenarios may use `Leader`, as in version 0.1.
     """
 
@@ -66,6 +68,7 @@ class Exchange:
         "is_uncorrected",
         "node",
         "outcome",
+        "queued_behind",
         "ready",
         "request",
         "start_ns",
@@ -79,7 +82,7 @@ class Exchange:
         self.intended_ns = intended_ns
         self.is_uncorrected = is_uncorrected
         self.user = user
-        self.start_ns = self.end_ns = 0
+        self.start_ns = self.end_ns = self.queued_behind = 0
         self.error: str | None = None
         self.outcome: Any = None
         self.node: Any = None
@@ -359,7 +362,7 @@ class Client(ABC):
             elif left_ns < MAX_UNREAD_NS and self.has_arrival_times and not self._urgent_steps:
                 _sleep(left_ns / NS_PER_S)  # blocks all greenlets
             else:
-                self._wait(min(left_ns, others.next_turn_ns - at_ns))
+                self._wait(min(int(SLEEP_SHARE * left_ns), others.next_turn_ns - at_ns))
         if self._urgent_steps or now_ns() >= self._next_read_ns:
             self.read_answers()
         if wait_ns > 0:

@@ -63,6 +63,8 @@ class GreenletClient(Client):
     def send(self, exchange: Exchange) -> None:
         self.in_flight += 1
         self._unfinished.add(exchange)
+        if 0 < (limit := self._driver.connection_limit()) < self.in_flight:
+            exchange.queued_behind = limit
         self._hand_over(partial(self._carry_out_all, exchange))
         exchange.start_ns = now_ns()
         self._others.run()
@@ -165,6 +167,7 @@ class PollingClient(GreenletClient):
         if driver not in self._waiting and (connection := driver.take_idle()) is not None:
             self._ask_on(exchange, operation, driver, connection)
         else:
+            exchange.queued_behind = driver.connection_limit()
             self._waiting.setdefault(driver, deque()).append((exchange, operation))
             self._send_waiting()
 

@@ -8,7 +8,6 @@ connection was never established.
 from __future__ import annotations
 
 import socket
-import sys
 import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
@@ -34,7 +33,7 @@ from orchestration.load.sending.client import (
     now_ns,
 )
 from orchestration.load.sending.driver_clients import GreenletClient, PollingClient
-from orchestration.load.sending.watches import make_watch
+from orchestration.load.sending.watches import MAX_CONNECTIONS, make_watch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -49,8 +48,6 @@ _find_addresses: Any = gevent.monkey.get_original("socket", "getaddrinfo")
 # drops those beyond a limit. They are tried again after 1 s and 3 s: then a store that was busy for
 # a moment would seem to be late by seconds.
 MAX_NEW_CONNECTIONS = 500
-# Connections to all nodes. On Windows `select` takes at most 512 sockets.
-MAX_CONNECTIONS = 500 if sys.platform == "win32" else sys.maxsize
 
 TIMEOUT_CHECK_NS = 100 * NS_PER_MS
 
@@ -147,6 +144,7 @@ class SocketClient(Client):
     def _ask(self, exchange: Exchange, node: Node, operation: Any) -> None:
         """Sends an operation over the connection used last, or a new one; else it has to wait."""
         if not (node.idle or self._may_connect(node)):
+            exchange.queued_behind = len(self._connections)
             node.waiting.append((exchange, operation, now_ns()))
             return
         try:

@@ -81,8 +81,12 @@ class SessionPool:
             with self._slots:
                 self._idle.append(self._connect())
 
+    @property
+    def is_exhausted(self) -> bool:
+        return bool(self._slots.locked())
+
     def take(self) -> Session:
-        if self._slots.locked() and not self._has_waited:
+        if self.is_exhausted and not self._has_waited:
             self._has_waited = True
             logger.warning(
                 "All %d connections of this process are in use, so transactions wait for one. The "
@@ -169,6 +173,8 @@ class Transaction:
         client = self._client
         self._exchange = client.begin(self, self._name)
         self._error = self._cancellation = None
+        if client.pool.is_exhausted:
+            self._exchange.queued_behind = client.pool.limit
         try:
             self._session = client.pool.take()
             self._session.begin()

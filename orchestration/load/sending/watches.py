@@ -1,7 +1,8 @@
-"""Tells which sockets can be read or written: with epoll on Linux, and with select elsewhere."""
+"""Tells which sockets can be read or written: with epoll, kqueue or select."""
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Any
 
 import gevent.monkey
@@ -12,16 +13,30 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 
-_READ, _WRITE = 1, 4
-
-
-def make_watch(fds: Iterable[int]) -> EpollWatch | SelectWatch:
-    """An `EpollWatch` if the system has epoll; `fds` are watched beside the sockets."""
+def _original(name: str) -> Any:
+    """A member of the module `select` without gevent's changes; None if this system lacks it."""
     try:
-        epoll: Any = gevent.monkey.get_original("select", "epoll")
+        return gevent.monkey.get_original("select", name)
     except AttributeError:
-        return SelectWatch(fds)
-    return EpollWatch(fds, epoll())
+        return None
+
+
+_epoll, _kqueue, _kevent = map(_original, ("epoll", "kqueue", "kevent"))
+# `select` takes at most 512 sockets on Windows, and elsewhere only those with numbers below 1,024.
+MAX_CONNECTIONS = sys.maxsize if _epoll or _kqueue else 500
+
+_READ, _WRITE = 1, 4  # EPOLLIN, EPOLLOUT
+_KQ_READ, _KQ_WRITE = map(_original, ("KQ_FILTER_READ", "KQ_FILTER_WRITE"))
+_KQ_ADD, _KQ_DELETE = map(_original, ("KQ_EV_ADD", "KQ_EV_DELETE"))
+
+
+def make_watch(fds: Iterable[int]) -> EpollWatch | KqueueWatch | SelectWatch:
+    """The best watch that the system has; `fds` are watched beside the sockets."""
+    if _epoll:
+        return EpollWatch(fds, _epoll())
+    if _kqueue:
+        return KqueueWatch(fds, _kqueue())
+    return SelectWatch(fds)
 
 
 class EpollWatch:
@@ -61,8 +76,42 @@ class EpollWatch:
         self._epoll.close()
 
 
+class KqueueWatch:
+    """As `EpollWatch`, on macOS."""
+
+    def __init__(self, fds: Iterable[int], kqueue: Any) -> None:
+        self._kqueue = kqueue
+        self._filters: dict[int, int] = {}
+        self.reads: list[int] = [*fds, kqueue.fileno()]
+        self.writes: list[int] = []
+
+    def add(self, fd: int) -> None:
+        self._add_filter(fd, _KQ_WRITE)
+
+    def read(self, fd: int) -> None:
+        self.remove(fd)
+        self._add_filter(fd, _KQ_READ)
+
+    def write(self, fd: int) -> None:
+        self.remove(fd)
+        self._add_filter(fd, _KQ_WRITE)
+
+    def remove(self, fd: int) -> None:
+        self._kqueue.control([_kevent(fd, self._filters.pop(fd), _KQ_DELETE)], 0)
+
+    def ready(self) -> list[tuple[int, int]]:
+        return [(event.ident, 0) for event in self._kqueue.control(None, len(self._filters), 0)]
+
+    def close(self) -> None:
+        self._kqueue.close()
+
+    def _add_filter(self, fd: int, kind: int) -> None:
+        self._kqueue.control([_kevent(fd, kind, _KQ_ADD)], 0)
+        self._filters[fd] = kind
+
+
 class SelectWatch:
-    """As `EpollWatch`, on systems without epoll; it takes at most `MAX_CONNECTIONS` on Windows."""
+    """As `EpollWatch`, on Windows, for at most `MAX_CONNECTIONS` sockets."""
 
     def __init__(self, fds: Iterable[int]) -> None:
         self._others = frozenset(fds)

@@ -12,12 +12,11 @@ from kv_app.core.membership import Member, Promise, Role
 from kv_app.core.messages import Base, Change, Operation, Version, Welcome
 from kv_app.errors import NotAttemptedError, StorageError
 from kv_app.failover.self_promotion import SUPERSEDED_WAIT_S
-from kv_app.replica.recovery import recover
+from kv_app.replica.recovery import open_storage, recover
 from kv_app.replication import delay_queue
 from kv_app.roles.node import Node
 from kv_app.settings import Settings
 from kv_app.storage import group_commit
-from kv_app.storage.opening import open_storage
 from tests.kv_app.support.disks import append, opened
 from tests.kv_app.support.fake_leader import (
     Channel,

@@ -14,7 +14,7 @@ from kv_app.replica.rebase import rebase
 from kv_app.settings import Settings
 from tests.kv_app.support.fake_leader import base, batch, put
 from tests.kv_app.support.roles import make_replica
-from tests.simulation.disk import Batch, Contents, Database, Disk, mount
+from tests.simulation.disk import Contents, Database, Disk, mount
 
 # What a node is after a start: the epoch of its base, its log, and the values that it shows.
 Found = tuple[int, list[tuple[int, int]], dict[str, str]]
@@ -39,10 +39,10 @@ class FailingDatabase(Database):
             if self.steps_left < 0:
                 raise PowerCutError
 
-    def write(self, batch, options):
+    def write(self, batch):
         """Writes a batch, or ends before."""
         self._step()
-        super().write(batch, options)
+        super().write(batch)
 
     def flush_wal(self, *, sync):
         """Makes all durable, or ends before."""
@@ -53,7 +53,6 @@ class FailingDatabase(Database):
 @pytest.fixture(autouse=True)
 def simulated(monkeypatch):
     """Puts disks in the place of the engine that lose what was not synced."""
-    monkeypatch.setattr("kv_app.storage.database.WriteBatch", Batch)
     monkeypatch.setattr("tests.simulation.disk.Database", FailingDatabase)
 
 

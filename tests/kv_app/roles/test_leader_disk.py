@@ -10,7 +10,7 @@ import pytest
 from kv_app.core.membership import Role
 from kv_app.core.messages import Operation, Version
 from kv_app.errors import OutcomeUnknownError
-from kv_app.storage.opening import open_storage
+from kv_app.replica.recovery import open_storage
 from tests.kv_app.support.disks import Syncs, opened
 from tests.kv_app.support.fakes import Clock, FakeNetwork, run, until
 

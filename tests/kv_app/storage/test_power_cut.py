@@ -6,9 +6,9 @@ from typing import Any
 
 from kv_app.core.membership import Role
 from kv_app.core.messages import Version
+from kv_app.replica.recovery import open_storage
 from kv_app.storage import database
 from kv_app.storage.database import Storage
-from kv_app.storage.opening import open_storage
 from kv_app.storage.wal_check import manifest_of
 from tests.kv_app.support.disks import NODE_ID, append, crash, opened
 from tests.kv_app.support.fake_leader import put

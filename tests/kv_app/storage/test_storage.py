@@ -10,9 +10,9 @@ import pytest
 from kv_app.core.membership import FORMAT, BaseRecord, Config, HardState, Member, Promise, Role
 from kv_app.core.messages import Version, encode
 from kv_app.errors import StorageError
+from kv_app.replica.recovery import open_storage
 from kv_app.storage import database, records
 from kv_app.storage.database import CHECKPOINT_STEP
-from kv_app.storage.opening import open_storage
 from tests.kv_app.support.disks import NODE_ID, append, crash, flush, opened
 from tests.kv_app.support.fake_leader import batch, put
 

@@ -18,7 +18,7 @@ import msgspec
 import pytest
 
 from kv_app.core.membership import Role
-from kv_app.storage.opening import open_storage
+from kv_app.replica.recovery import open_storage
 from kv_app.storage.wal_check import BLOCK_BYTES, FULL, SECTOR_BYTES, complete_records
 from tests.kv_app.storage.wal_records import piece
 from tests.kv_app.support.disks import NODE_ID, append, crash, flush, memory_folder

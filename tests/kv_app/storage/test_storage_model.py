@@ -14,9 +14,8 @@ from kv_app.core.log import HeldPositions, fingerprint_of
 from kv_app.core.membership import BaseRecord, Config, Position, Promise, Role
 from kv_app.core.messages import Change, Entry, Operation, RememberedWrite, Version
 from kv_app.errors import StorageError
-from kv_app.replica.recovery import recover
+from kv_app.replica.recovery import open_storage, recover
 from kv_app.storage import database
-from kv_app.storage.opening import open_storage
 from tests.kv_app.support.disks import NODE_ID, append, crash, flush, memory_folder
 from tests.kv_app.support.fakes import positions_of
 

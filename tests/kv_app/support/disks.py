@@ -14,8 +14,9 @@ import msgspec
 
 from kv_app.core.membership import Role
 from kv_app.errors import StorageError
+from kv_app.replica.recovery import open_storage
 from kv_app.storage import group_commit
-from kv_app.storage.opening import open_storage
+from tests.features import require_disk
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,6 +35,7 @@ encode = msgspec.msgpack.Encoder().encode
 @contextlib.contextmanager
 def memory_folder() -> Iterator[Path]:
     """Creates a folder, in memory if the system supports it, so that syncs take no time."""
+    require_disk()
     parent = MEMORY if os.access(MEMORY, os.W_OK) else None
     with tempfile.TemporaryDirectory(dir=parent) as folder:
         yield Path(folder)

@@ -12,8 +12,7 @@ from pathlib import Path
 
 from kv_app.core.membership import Role
 from kv_app.errors import StorageError
-from kv_app.replica.recovery import recover
-from kv_app.storage.opening import open_storage
+from kv_app.replica.recovery import open_storage, recover
 
 
 def open_one(folder: Path) -> dict[str, object]:

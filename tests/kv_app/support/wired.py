@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 from kv_app.core.membership import Role
 from kv_app.core.messages import Operation
 from kv_app.errors import StorageError
+from kv_app.replica.recovery import open_storage
 from kv_app.settings import Settings
-from kv_app.storage.opening import open_storage
 from tests.kv_app.support.disks import crash
 from tests.kv_app.support.fake_leader import make_follower, session_of
 from tests.kv_app.support.fakes import until

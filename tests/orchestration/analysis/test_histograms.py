@@ -1,23 +1,23 @@
-"""Histogram statistics, checked against the recorded values and hdrh's own slow iterator."""
+"""Histogram statistics, checked against the recorded values."""
 
 import math
 from collections import Counter
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis import stats
-from orchestration.load.contract.results import decode_histogram, new_histogram
+from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 
 latencies_ns = st.lists(st.integers(1, 3_600_000_000_000), min_size=1, max_size=60)
 
 
 def recorded(values_ns):
-    histogram = new_histogram()
+    histogram = LatencyCounts()
     for value in values_ns:
-        assert histogram.record_value(value)
+        histogram.add(value)
     return histogram
 
 
@@ -32,33 +32,13 @@ def test_figures_are_exact_to_three_digits(values_ns):
         assert exact_ms <= figures[name] <= exact_ms * (1 + 1 / 1024) + 1e-6
 
 
-@settings(max_examples=15)  # hdrh's walk takes 70 ms
-@given(latencies_ns)
-def test_filled_buckets_are_those_of_the_library(values_ns):
-    """The vectorized index arithmetic finds the same buckets as hdrh's iterator."""
-    histogram = recorded(values_ns)
-    lowest, width, counts = stats.filled_buckets(histogram)
-    slow = [(item.value_iterated_to, item.count_at_value_iterated_to) for item in histogram]
-    top = [int(low + size - 1) for low, size in zip(lowest, width, strict=True)]
-    assert list(zip(top, counts.tolist(), strict=True)) == slow
-
-
-@settings(max_examples=30)
-@given(latencies_ns, st.lists(st.floats(0.001, 100), min_size=1, max_size=5))
-def test_percentiles_are_those_of_the_library(values_ns, levels):
-    """Any level, hdrh's own rounding of the rank included."""
-    histogram = recorded(values_ns)
-    slow = histogram.get_percentile_to_value_dict(levels)
-    assert stats.percentiles_ns(histogram, levels) == [slow[level] for level in levels]
-
-
 @given(st.lists(latencies_ns, max_size=4))
 def test_merged_histogram_describes_all_values(parts):
     """Merging after a trip through text equals recording everything into one histogram."""
-    merged = stats.merge_histograms(decode_histogram(recorded(p).encode().decode()) for p in parts)
+    merged = stats.merge_histograms(decode_histogram(recorded(p).encode()) for p in parts)
     everything = recorded([value for part in parts for value in part])
     assert stats.describe_ms(merged) == stats.describe_ms(everything)
-    assert merged.get_total_count() == everything.get_total_count()
+    assert merged.total == everything.total
 
 
 def test_delayed_latencies_are_those_of_all_pairs():
@@ -67,7 +47,7 @@ def test_delayed_latencies_are_those_of_all_pairs():
     latencies_ms, waits_ms = rng.exponential(2, 3_000), rng.uniform(0, 100, 1_000).round(1)
     waits = Counter(waits_ms.tolist()) + Counter({math.inf: 500})
     delayed = stats.delayed(recorded((latencies_ms * 1e6).astype(int).tolist()), waits)
-    assert delayed.get_total_count() == 2_000
+    assert delayed.total == 2_000
     figures, pairs_ms = stats.describe_ms(delayed), np.add.outer(latencies_ms, waits_ms)
     assert figures["mean"] == pytest.approx(pairs_ms.mean(), rel=0.005)
     for name, percent in (("p50", 50), ("p95", 95), ("p99", 99)):
@@ -80,14 +60,7 @@ def test_latencies_without_a_wait_are_unchanged():
 
 
 def test_empty_histogram_has_no_figures():
-    empty = new_histogram()
+    empty = LatencyCounts()
     assert set(stats.describe_ms(empty).values()) == {None}
     with pytest.raises(ValueError, match="empty"):
         stats.percentiles_ns(empty, [50])
-
-
-@pytest.mark.parametrize("text", ["", "xx", "HISTFAAA", "not base64 at all!"])
-def test_decoding_something_else_is_refused(text):
-    """Any other text raises one kind of error, whatever the library raised."""
-    with pytest.raises(ValueError, match="HdrHistogram"):
-        decode_histogram(text)

@@ -29,5 +29,5 @@ def operation(*values_ms):
     """One operation's share of a trial: requests of these response times."""
     return OperationRow(
         ok=len(values_ms),
-        histograms={"response": simulated.histogram_of(values_ms).encode().decode()},
+        histograms={"response": simulated.histogram_of(values_ms).encode()},
     )

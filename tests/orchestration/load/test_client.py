@@ -13,17 +13,20 @@ import pytest
 PROGRAM = Path(__file__).parent / "programs" / "client_program.py"
 
 
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="it stands in for Windows on Linux")
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="imitates another system on Linux")
 
 
-@pytest.fixture(scope="module", params=["here", pytest.param("windows", marks=on_linux)])
+@pytest.fixture(
+    scope="module",
+    params=["here", *(pytest.param(system, marks=on_linux) for system in ("windows", "macos"))],
+)
 def cases(request):
     """All cases, run once in a process of their own."""
     done = subprocess.run(
         [sys.executable, str(PROGRAM), request.param],
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=120,
         check=False,
     )
     assert done.returncode == 0, done.stderr
@@ -111,6 +114,7 @@ def test_requests_share_the_allowed_connections(cases):
     case = cases["at_once_on_two_connections"]
     assert case["errors"] == [None] * 6
     assert case["connections"] == 2
+    assert case["queued_behind"] == [0, 0, 2, 2, 2, 2]
 
 
 def test_a_request_that_got_no_connection_in_time_did_not_happen(cases):
@@ -132,3 +136,9 @@ def test_request_ends_if_no_socket_can_be_opened_for_the_next_address(cases):
 
 def test_address_without_a_socket_is_skipped(cases):
     assert cases["unusable_middle_address"] == {"outcome": [3, [2, 7]], "in_flight": 0}
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows accepts sockets with any number")
+@pytest.mark.parametrize("cases", ["here", pytest.param("macos", marks=on_linux)], indirect=True)
+def test_more_than_a_thousand_files_can_be_open(cases):
+    assert cases["many_files"] == [3, [2, 7]]

@@ -1,9 +1,14 @@
 """What a load process asks the system for, so that it is on time."""
 
+import runpy
 import subprocess
 import sys
+from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
+
+from orchestration.load.contract import sleeping
 
 # In a process of its own, since it is for good; Linux tells since 6.12 how long its turns are.
 PROGRAM = """
@@ -28,3 +33,15 @@ def test_load_process_requests_short_time_slices_but_no_more_cpu():
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=30, check=False
     )
     assert (done.stdout, done.stderr) == ("True\n", "")
+
+
+def test_sleep_ends_on_time_if_macos_is_imitated():
+    slept_s = []
+    clock = SimpleNamespace(
+        perf_counter=lambda: sum(slept_s), sleep=lambda s: slept_s.append(1.25 * s + 1e-5)
+    )
+    with patch("sys.platform", "darwin"), patch.dict(sys.modules, time=clock):
+        sleep_until = runpy.run_path(sleeping.__file__)["sleep_until"]
+    sleep_until(0.1)
+    assert 0.1 <= sum(slept_s) < 0.1001
+    assert len(slept_s) < 6

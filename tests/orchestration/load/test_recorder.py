@@ -11,13 +11,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestration.analysis.stats import describe_ms, percentiles_ns
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.plan import NS_PER_S, LoadPlan
-from orchestration.load.contract.results import (
-    LatencyCounts,
-    new_histogram,
-    read_trial,
-    write_process,
-)
+from orchestration.load.contract.results import read_trial, write_process
 from orchestration.load.measuring.recorder import Recorder
 from orchestration.load.measuring.waiting import LEARNED_FROM, WaitingClients
 from orchestration.load.sending.client import NS_PER_MS, Exchange, Request
@@ -37,7 +33,7 @@ def test_percentiles_are_the_exact_ones_to_a_thousandth(values_ns):
     for value_ns in values_ns:
         counts.add(value_ns)
     ordered = sorted(values_ns)
-    recorded_ns = counts.to_histogram().get_percentile_to_value_dict(list(PERCENTS))
+    recorded_ns = dict(zip(PERCENTS, counts.upper_percentiles_ns(PERCENTS), strict=True))
     for percent, live_ns in zip(PERCENTS, counts.percentiles_ns(PERCENTS), strict=True):
         rank = max(math.floor(len(ordered) * percent / 100 + 0.5), 1)
         exact_ns = ordered[rank - 1]
@@ -45,19 +41,6 @@ def test_percentiles_are_the_exact_ones_to_a_thousandth(values_ns):
         # Rounded half to even there: the neighbour is as good.
         neighbours_ns = ordered[max(rank - 2, 0) : rank + 1]
         assert any(live_ns == pytest.approx(value, rel=1e-3) for value in neighbours_ns)
-
-
-@settings(deadline=None)
-@given(latencies_ns)
-def test_counters_are_hdr_histograms_own_buckets(values_ns):
-    """Counting first and converting later gives what HdrHistogram would have recorded."""
-    counts, histogram = LatencyCounts(), new_histogram()
-    for value_ns in values_ns:
-        counts.add(value_ns)
-        histogram.record_value(value_ns)
-    converted = counts.to_histogram()
-    assert list(converted.counts) == list(histogram.counts)
-    assert converted.get_max_value() == histogram.get_max_value()
 
 
 def test_percentiles_of_nothing_are_zero():
@@ -103,9 +86,9 @@ def test_response_counts_from_the_intended_start():
     recorder.take([sample(10, late_ms=30, service_ms=2)])
     histograms = recorder.result().operations["write"].histograms
     found_ms = {
-        name: histogram.get_value_at_percentile(50) / NS_PER_MS
+        name: histogram.upper_percentiles_ns([50])[0] / NS_PER_MS
         for name, histogram in histograms.items()
-        if histogram.get_total_count()
+        if histogram.total
     }
     assert found_ms == pytest.approx({"response": 32, "service": 2, "send_delay": 30}, rel=1e-3)
 
@@ -118,7 +101,7 @@ def test_errors_count_by_code_and_stay_out_of_the_latencies():
     recorder.take([sample(3, error="outcome_unknown")])
     write = recorder.result().operations["write"]
     assert (write.ok, write.errors) == (1, {"outcome_unknown": 2})
-    assert write.histograms["response"].get_total_count() == 1
+    assert write.histograms["response"].total == 1
 
 
 def test_every_arrival_is_completed_dropped_or_unfinished():
@@ -187,7 +170,7 @@ def test_percentiles_of_a_million_latencies_are_exact_however_many_workers(tmp_p
         read_trial(tmp_path / folder, workers).operations["write"].histograms["response"]
         for folder, workers in (("one", 1), ("four", 4))
     )
-    assert list(single.counts) == list(merged.counts)
+    assert single.items() == merged.items()
     levels = (1, 50, 90, 99, 99.9, 99.99)
     exact = np.percentile(latencies_ns, levels, method="inverted_cdf")
     assert percentiles_ns(single, levels) == pytest.approx(exact.tolist(), rel=1e-3)

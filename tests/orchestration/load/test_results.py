@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.load.contract.results import (
     MAX_REQUEST_NAMES,
     OTHER_REQUESTS,
@@ -18,9 +19,7 @@ from orchestration.load.contract.results import (
     TimelineTail,
     TimelineWriter,
     TrialResult,
-    decode_histogram,
     merged_row,
-    new_histogram,
     read_process,
     read_trial,
     write_process,
@@ -30,9 +29,9 @@ latencies_ns = st.lists(st.integers(min_value=0, max_value=3_600_000_000_000), m
 
 
 def histogram_of(values_ns):
-    histogram = new_histogram()
+    histogram = LatencyCounts()
     for value_ns in values_ns:
-        histogram.record_value(value_ns)
+        histogram.add(value_ns)
     return histogram
 
 
@@ -56,14 +55,14 @@ def trial_of(operations, *, offered=10, ended_early=False):
 
 
 def shape(histogram):
-    return [histogram.get_total_count(), histogram.get_max_value(), bytes(histogram.counts)]
+    return dict(histogram.items())
 
 
 @given(latencies_ns)
 def test_histogram_decoded_from_its_text_is_the_same(values_ns):
     """Nothing is lost on the way through base64, empty histograms included."""
     histogram = histogram_of(values_ns)
-    decoded = decode_histogram(histogram.encode().decode())
+    decoded = decode_histogram(histogram.encode())
     assert shape(decoded) == shape(histogram)
 
 
@@ -141,6 +140,9 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         pause_ms=13.0,
         has_arrival_times=True,
         sent_arrivals=((1, 9, 2),),
+        queued=3,
+        connections=4,
+        fastest_ms={"write": 2.0},
     )
     second = TrialResult(
         operations={},
@@ -159,6 +161,9 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         generator_mean_lag_ms=0.5,
         window_start_ns=1_200,
         sent_arrivals=((0, 4, 2), (6, 10, 2)),
+        queued=30,
+        connections=40,
+        fastest_ms={"write": 5.0},
     )
     paths = [
         write_process(tmp_path, index, part.to_json()) for index, part in enumerate([first, second])
@@ -169,7 +174,8 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
     merged = read_trial(tmp_path, 2)
     sent = ((0, 4, 2), (1, 9, 2), (6, 10, 2))
     counts, late = [606, 505, 707, 808, 909], [10.0, 12, 13.0, False]
-    assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent, 2.0]
+    queues = [33, 44, {"write": 2.0}]
+    assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent, 2.0, *queues]
 
 
 def figures(result):
@@ -183,14 +189,6 @@ def test_a_result_of_another_version_is_refused_with_both_numbers(tmp_path):
     path.write_text(json.dumps(document | {"schema": 1}), encoding="utf-8")
     with pytest.raises(ResultsError, match=r"schema 1, but .* reads schema 2"):
         read_process(path)
-
-
-def test_histograms_hold_a_nanosecond_to_an_hour_in_three_digits():
-    """Histograms written by different versions must be mergeable."""
-    histogram = new_histogram()
-    assert histogram.lowest_trackable_value == 1
-    assert histogram.highest_trackable_value == 3_600_000_000_000
-    assert histogram.significant_figures == 3
 
 
 @pytest.mark.parametrize("text", [None, "", "{}", '{"schema": 99}', "[1]"])
@@ -273,7 +271,7 @@ def test_merged_row_of_seconds_without_a_success_has_no_latency():
 
 def test_merging_pools_the_rarest_request_names():
     def process(counts):
-        histograms = {name: new_histogram() for name in QUANTITIES}
+        histograms = {name: LatencyCounts() for name in QUANTITIES}
         operations = {name: OperationResult(ok, {}, histograms) for name, ok in counts.items()}
         return TrialResult(
             operations=operations,

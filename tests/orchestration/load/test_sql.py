@@ -233,8 +233,8 @@ def test_tasks_share_the_connections_and_only_their_first_transaction_has_a_sche
     result = database.measure(path, "--rate=1000", "--total-requests=5")
 
     assert outcomes_of(result) == {"first": (5, {}), "second": (5, {})}
-    assert result.operations["first"].histograms["response"].get_min_value() > 490_000_000
-    assert result.operations["second"].histograms["send_delay"].get_max_value() == 0
+    assert result.operations["first"].histograms["response"].percentiles_ns([0])[0] > 490_000_000
+    assert result.operations["second"].histograms["send_delay"].upper_percentiles_ns([100])[0] == 0
     assert "All 1 connections of this process are in use" in database.log
 
 

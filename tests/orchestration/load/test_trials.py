@@ -44,7 +44,7 @@ def test_open_loop_trial_offers_its_rate_and_reports_live(leader_url, tmp_path):
     assert result.offered_rate_per_s == 300
     assert 0 < result.generator_cpu_share < 1
     assert not result.ended_early
-    counts = {name: each.get_total_count() for name, each in write.histograms.items()}
+    counts = {name: each.total for name, each in write.histograms.items()}
     # A client that waits does not send while it does: where a machine is in use, it sends less.
     assert 0 < counts.pop("uncorrected") <= 300
     assert set(counts.values()) == {300}

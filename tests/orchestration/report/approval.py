@@ -366,7 +366,7 @@ def _keys(count: int) -> list[str]:
 
 def _histograms(count: int, least_ms: float) -> dict[str, str]:
     values = [least_ms * (1 + number / count) for number in range(count)]
-    return {"response": simulated.histogram_of(values).encode().decode()}
+    return {"response": simulated.histogram_of(values).encode()}
 
 
 RUNS: Mapping[str, Callable[[Path], dict[str, str]]] = {

@@ -13,13 +13,12 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from orchestration.analysis import stats
-from orchestration.load.contract.results import new_histogram
+from orchestration.load.contract.histogram import LatencyCounts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from hdrh.histogram import HdrHistogram
 
 COST_MS = 0.6
 SECONDS = 10.0
@@ -35,11 +34,11 @@ def waits_ms(
     return np.sort(rng.uniform(*delay_ms, (writes, n)), axis=1)[:, k - 1]
 
 
-def histogram_of(values_ms: Iterable[float]) -> HdrHistogram:
+def histogram_of(values_ms: Iterable[float]) -> LatencyCounts:
     """Return the recorder's histogram of these latencies."""
-    histogram = new_histogram()
+    histogram = LatencyCounts()
     for value in map(float, values_ms):  # rounding a number of NumPy is slow
-        histogram.record_value(max(1, round(value * 1e6)))
+        histogram.add(max(1, round(value * 1e6)))
     return histogram
 
 
@@ -64,9 +63,7 @@ def measured(
         "service": histogram_of(service),
         "send_delay": histogram_of(late),
     }
-    return tuple(
-        (name, stats.describe_ms(part), part.encode().decode()) for name, part in parts.items()
-    )
+    return tuple((name, stats.describe_ms(part), part.encode()) for name, part in parts.items())
 
 
 def trial(

@@ -51,7 +51,7 @@ def _measured(requests: tuple[Request, ...], k: int, block: int, seed: int) -> t
         for request in requests
     ]
     histogram = simulated.histogram_of(np.concatenate([[], *values_ms]))
-    return stats.describe_ms(histogram), histogram.encode().decode()
+    return stats.describe_ms(histogram), histogram.encode()
 
 
 def trial(

@@ -1,13 +1,10 @@
-"""The percentile distribution, against exact values and hdrh's own slow walk."""
+"""The percentile distribution, against exact values."""
 
-import io
 import re
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
-from orchestration.load.contract.results import new_histogram
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.report.hgrm import to_hgrm
 from tests.orchestration.report import simulated
 
@@ -29,20 +26,7 @@ def test_hgrm_holds_the_distribution_in_ms():
     assert float(deviation[1]) == pytest.approx(288.7, rel=0.01)
 
 
-@settings(max_examples=10)  # hdrh takes 0.1 s for each
-@given(st.lists(st.tuples(st.integers(1, 10**7), st.integers(1, 10**6)), min_size=1, max_size=30))
-def test_hgrm_is_the_text_of_the_library(recorded):
-    """Line by line what hdrh writes; only the standard deviation, which it leaves in ns, is not."""
-    histogram = new_histogram()
-    for value_ns, times in recorded:
-        histogram.record_value(value_ns, times)
-    slow = io.BytesIO()
-    histogram.output_percentile_distribution(slow, 1e6)
-    text = re.sub(rb"StdDeviation .*", b"", to_hgrm(histogram))
-    assert text == re.sub(rb"StdDeviation .*", b"", slow.getvalue())
-
-
 def test_hgrm_of_nothing_is_refused():
     """An empty histogram has no distribution, and says so."""
     with pytest.raises(ValueError, match="empty"):
-        to_hgrm(new_histogram())
+        to_hgrm(LatencyCounts())

@@ -327,3 +327,33 @@ def test_wait_of_a_follower_adds_to_the_two_turns_of_the_leader(wait, run, waite
     use = MachineUse(**leader, followers_wait=wait, followers_run=run, followers_turns=1_000.0)
     share = core_wait_share(replace(CROWDED, machine=use))
     assert share == pytest.approx((2 * 0.5 + waited_ms) / CROWDED.service_ms.mean)
+
+
+@pytest.mark.parametrize(
+    ("queued", "needed", "status"),
+    [(300, 1_200, "generator-bound"), (10, 1_200, "ok"), (300, 5, "ok")],
+    ids=["slow links", "too few for the p99", "a stall of the store"],
+)
+def test_wait_for_a_connection_is_ours_only_if_a_prompt_store_would_cause_it(
+    queued, needed, status
+):
+    evidence = replace(GOOD, queued=queued, connections=500, needed_connections=needed)
+    assert audit(evidence)[0] == status
+
+
+@pytest.mark.parametrize(
+    ("crowded", "link_wait_ms", "service_ms", "status"),
+    [
+        (1.0, 0, 1, "machine-bound"),
+        (1.0, 17, 50, "machine-bound"),
+        (1.0, 83, 89, "machine-bound"),
+        (1.0, 83, 84, "ok"),
+        (0.1, 0, 1, "ok"),
+        (0.1, 0, 80, "ok"),  # a slow disk
+    ],
+)
+def test_use_of_the_cores_decides_if_waits_are_unknown(crowded, link_wait_ms, service_ms, status):
+    latencies = dict.fromkeys(("response_ms", "service_ms"), TrialLatency(service_ms))
+    machine_use = MachineUse(crowded=crowded)
+    evidence = replace(GOOD, machine=machine_use, link_wait_ms=link_wait_ms, **latencies)
+    assert audit(evidence)[0] == status

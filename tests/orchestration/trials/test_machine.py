@@ -95,6 +95,7 @@ def test_use_is_that_of_the_measured_window(monkeypatch):
     assert msgspec.structs.asdict(use) == pytest.approx(
         {
             "busy": 0.8,
+            "crowded": None,
             "leader_wait": 0.1,
             "followers_wait": 0.3,
             "leader_run": 0.3,
@@ -162,6 +163,15 @@ def test_remote_nodes_have_no_metrics(monkeypatch):
     use = System(monkeypatch).watched_by(MachineWatch(None, ()))
     assert (use.leader_wait, use.followers_wait, use.store_cpu_us) == (None, None, None)
     assert (use.generator_wait, use.busy) == (pytest.approx(0.05), pytest.approx(0.8))
+
+
+def test_use_of_the_cores_replaces_waits_that_the_system_does_not_report(monkeypatch):
+    system = System(monkeypatch)
+    assert system.watched().crowded is None
+    system = System(monkeypatch)
+    monkeypatch.setattr(machine, "_turns", lambda _: (math.nan, math.nan))
+    monkeypatch.setattr("psutil.cpu_count", lambda: 2)
+    assert system.watched().crowded == pytest.approx(0.8 * 0.8)
 
 
 def test_a_helper_that_has_ended_is_left_out(monkeypatch):

@@ -8,6 +8,7 @@ from dataclasses import replace
 import psutil
 import pytest
 
+from orchestration.analysis.stats import describe_ms
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario import PlannedTrial
@@ -145,8 +146,11 @@ def test_waiting_for_a_client_is_latency_and_leaves_a_backlog(run_trial, script)
     # As in `saturate`, the trial has its own rate and duration.
     result = run_trial(scenario, rate_per_s=200.0, duration_s=0.4)
     histograms = result.operations["script.sql"].histograms
-    assert histograms["service"].get_max_value() > 200e6
-    assert histograms["send_delay"].get_mean_value() < histograms["service"].get_mean_value() / 4
+    assert histograms["service"].upper_percentiles_ns([100])[0] > 200e6
+    assert (
+        describe_ms(histograms["send_delay"])["mean"]
+        < describe_ms(histograms["service"])["mean"] / 4
+    )
     assert result.unfinished > 0
     assert result.offered == pytest.approx(200 * result.measured_s, rel=0.4)
 

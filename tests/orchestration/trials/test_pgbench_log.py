@@ -68,7 +68,8 @@ def recorded(transactions, **changes):
 
 
 def extremes_us(histogram):
-    return histogram.get_min_value() / 1_000, histogram.get_max_value() / 1_000
+    (least_ns,), (most_ns,) = histogram.percentiles_ns([0]), histogram.upper_percentiles_ns([100])
+    return least_ns / 1_000, most_ns / 1_000
 
 
 STEP = st.tuples(
@@ -152,7 +153,7 @@ def test_backlog_that_pgbench_never_sent_counts_as_unfinished():
     assert result.unfinished == pytest.approx(100, abs=1)
     assert result.open_at_end == pytest.approx(125, abs=2)
     assert result.ok_rate_per_s == 50
-    assert result.operations["a.sql"].histograms["send_delay"].get_max_value() == 0
+    assert result.operations["a.sql"].histograms["send_delay"].upper_percentiles_ns([100])[0] == 0
 
 
 def test_stall_until_the_end_leaves_a_backlog():
@@ -185,7 +186,7 @@ def test_closed_loop_has_pauses_and_no_lag():
     result = recorded(transactions, rate_per_s=None, warmup_us=0).result()
     histograms = result.operations["a.sql"].histograms
     assert result.pause_ms == 0.5
-    assert histograms["send_delay"].get_max_value() == 0
+    assert histograms["send_delay"].upper_percentiles_ns([100])[0] == 0
     assert extremes_us(histograms["uncorrected"]) == pytest.approx((2_000, 2_000), rel=2e-3)
 
 

@@ -14,12 +14,8 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
-from orchestration.load.contract.results import (
-    QUANTITIES,
-    OperationResult,
-    TrialResult,
-    new_histogram,
-)
+from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.runner import benchmark
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
@@ -109,9 +105,10 @@ class FakeCluster(KvCluster):
 
 def good_result():
     """1,000 writes of 1 ms each."""
-    histograms = {name: new_histogram() for name in QUANTITIES}
+    histograms = {name: LatencyCounts() for name in QUANTITIES}
     for name, value_ns in zip(QUANTITIES, (1_000_000, 900_000, 100_000, 900_000), strict=True):
-        histograms[name].record_value(value_ns, 1_000)
+        for _ in range(1_000):
+            histograms[name].add(value_ns)
     return TrialResult(
         operations={"write": OperationResult(ok=1_000, errors={}, histograms=histograms)},
         offered=1_000,

@@ -33,7 +33,7 @@ STALL_MS = np.where(np.arange(400) < 8, 30, 0)
 
 
 def row(k, latencies_ms, **fields):
-    encoded = simulated.histogram_of(latencies_ms).encode().decode()
+    encoded = simulated.histogram_of(latencies_ms).encode()
     operations = {"all": OperationRow(len(latencies_ms), {}, {"response": encoded})}
     custom = {"workload": "custom", "operation": "all", "operations": operations}
     return TrialRow(scenario="", k=k, block=0, followers=1, **custom, **fields)

@@ -12,7 +12,7 @@ import pytest
 
 from orchestration.analysis import stats
 from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
-from orchestration.load.contract.results import decode_histogram
+from orchestration.load.contract.histogram import decode_histogram
 from orchestration.runs.latest import publish
 from orchestration.runs.records import UnreadableRunError, read_run
 from tests.orchestration.commands.sweep.pages import Page

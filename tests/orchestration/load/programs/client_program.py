@@ -1,7 +1,7 @@
 """Asks a fake store through the HTTP client, case by case, and prints the outcomes as JSON.
 
-A program of its own since gevent must stay out of pytest's process. With the argument "windows" it
-waits as on Windows.
+A program of its own since gevent must stay out of pytest's process. With the argument "windows" or
+"macos" it waits as on that system.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import json
 import socket
 import statistics
 import sys
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 from urllib.parse import urlsplit
@@ -20,6 +21,8 @@ from gevent.server import StreamServer
 
 if sys.argv[1:] == ["windows"]:
     import as_on_windows  # noqa: F401 - first, since the load generator looks where it runs
+if sys.argv[1:] == ["macos"]:
+    import as_on_macos  # noqa: F401 - as above
 
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
 from orchestration.load.drivers.kv import KvProtocol
@@ -154,6 +157,7 @@ def ask_at_once(reply: bytes, limit: str = "MAX_NEW_CONNECTIONS") -> dict[str, A
     return {
         "connections": store.connections,
         "unfinished": unfinished,
+        "queued_behind": sorted(exchange.queued_behind for exchange in ended),
         "errors": [exchange.error for exchange in ended],
     }
 
@@ -172,15 +176,32 @@ def ask_with_unusable_address(refusing: FakeStore, *later: FakeStore) -> Any:
     return {"outcome": outcome, "in_flight": client.in_flight}
 
 
-def median_lateness_ms() -> float:
-    """By how much half of the requests of a schedule of 260/s are late."""
+def ask_with_many_open_files() -> Any:
+    """The connection gets a number that `select` refuses, as the thousandth would."""
+    import resource  # noqa: PLC0415 - Windows lacks it
+
+    resource.setrlimit(resource.RLIMIT_NOFILE, (2_000, 2_000))
+    store = FakeStore(WRITTEN)
+    client = SocketClient(KvProtocol, store.url)
+    with ExitStack() as files:
+        for _ in range(1_024):
+            files.enter_context(socket.socket())
+        client.send(Exchange(Request("write", WRITE), now_ns()))
+    (outcome,) = client.ask_all([])
+    client.close()
+    store.stop()
+    return outcome
+
+
+def median_lateness_ms(rate_per_s: int) -> float:
+    """By how much half of the requests of a schedule are late."""
     reduce_wakeup_latency()
     store = FakeStore(WRITTEN)
     client = SocketClient(KvProtocol, store.url)
     client.ask(WRITE)
     start_ns, late_ns = now_ns(), []
-    for number in range(1, 131):
-        due_ns = start_ns + number * NS_PER_S // 260
+    for number in range(1, rate_per_s // 2 + 1):
+        due_ns = start_ns + number * NS_PER_S // rate_per_s
         client.sleep_until(due_ns)
         late_ns.append(now_ns() - due_ns)
     client.close()
@@ -220,13 +241,15 @@ def main() -> None:
         "at_once": ask_at_once(WRITTEN),
         "at_once_on_two_connections": ask_at_once(WRITTEN, "MAX_CONNECTIONS"),
         "at_once_without_answers": ask_at_once(b""),
-        "schedule": {"median_lateness_ms": median_lateness_ms()},
+        "schedule": {"median_lateness_ms": max(map(median_lateness_ms, (260, 50)))},
         "unusable_last_address": ask_with_unusable_address(closed),
         "unusable_middle_address": ask_with_unusable_address(closed, local),
         "refused": {"outcome": tell(open_client("kv", closed.url), WRITE)},
     }
     with patch.object(sockets._Socket, "getpeername", side_effect=OSError(errno.ENOTCONN, "")):
         cases["died_after_accepting"] = ask(WRITTEN, WRITE)
+    if sys.platform != "win32" and sys.argv[1:] != ["windows"]:
+        cases["many_files"] = ask_with_many_open_files()
     sys.stdout.write(json.dumps(cases))
 
 
