@@ -569,7 +569,7 @@ class TooFewError(ClusterError):
         self.answering = answering
         self.finding = (
             f"{answering} of {count(followers, noun)} {'is' if answering == 1 else 'are'} "
-            f"make_runnable, but the promotion rule {rule} requires {required}"
+            f"reachable, but the promotion rule {rule} requires {required}"
         )
         super().__init__(
             f"Cannot promote a {noun}: {self.finding}. Restart the unreachable {plural(noun)}"

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from orchestration.engines.base import faults, node_actions
-from orchestration.engines.base.local import NOWHERE
+from orchestration.engines.base.local import NOWHERE, TooFewError
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import Node
@@ -268,3 +268,7 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
             new = next(node.name for node in cluster.status().nodes if node.is_leader)
             node_actions.apply_action("kill", cluster, new)
             refuse("start", new, "quorumeter failover")
+
+
+def test_a_refused_promotion_says_how_many_followers_are_reachable():
+    assert "1 of 3 followers is reachable, but" in str(TooFewError(1, 3, "quorum", 2))
