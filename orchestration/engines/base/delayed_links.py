@@ -87,11 +87,14 @@ def _echo(server: socket.socket) -> None:
 def _ping_ms(port: int) -> float:
     """Median round-trip time of a message."""
     times_ms = []
-    with socket.create_connection((HOST, port), PING_TIMEOUT_S) as connection:
+    with (
+        socket.create_connection((HOST, port), PING_TIMEOUT_S) as connection,
+        connection.makefile("rb") as replies,
+    ):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for _ in range(PINGS):
             start_s = time.perf_counter()
             connection.sendall(bytes(PING_BYTES))
-            connection.recv(PING_BYTES, socket.MSG_WAITALL)
+            replies.read(PING_BYTES)  # Windows rejects MSG_WAITALL on a socket with a timeout
             times_ms.append(1_000 * (time.perf_counter() - start_s))
     return statistics.median(times_ms)

@@ -1,6 +1,7 @@
 """Links with delays: bytes arrive delayed, in order, and at a new leader after a redirect."""
 # ruff: noqa: FBT003 - commands are lists of JSON values
 
+import errno
 import socket
 import subprocess
 import sys
@@ -173,3 +174,17 @@ def test_connection_that_began_before_a_redirect_does_not_reach_the_old_leader(m
         link.point(port)
         with pytest.raises(ConnectionRefusedError):
             link._connect(follower)
+
+
+def test_the_overhead_is_measured_without_a_flag_that_windows_rejects(tmp_path, monkeypatch):
+    """Imitates Winsock, whose recv fails with MSG_WAITALL on a non-blocking socket."""
+    receive = socket.socket.recv
+
+    def receive_as_on_windows(connection, size, flags=0):
+        if flags & socket.MSG_WAITALL and connection.gettimeout() is not None:
+            raise OSError(errno.EOPNOTSUPP, "WSAEOPNOTSUPP")
+        return receive(connection, size, flags)
+
+    monkeypatch.setattr(socket.socket, "recv", receive_as_on_windows)
+    with links(tmp_path) as relay:
+        assert relay.own_ms() >= 0
