@@ -77,7 +77,8 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             "tmpdir": self.home / str(index),
             "port": port,
             "bind-address": HOST,
-            "socket": self.home / f"{index}.sock",
+            # Relative to datadir, because the path of a socket is limited to about 100 bytes.
+            "socket": "mysql.sock",
             "pid-file": self.home / f"{index}.pid",
             "server-id": index + 1,
             "log_bin": "binlog",

@@ -53,7 +53,8 @@ class NatsCluster(ElectingCluster):
                 name=name,
                 host=HOST,
                 port=port,
-                folder=json.dumps(str(self.home / name)),
+                # NATS does not know JSON's escapes for characters outside ASCII.
+                folder=json.dumps(str(self.home / name), ensure_ascii=False),
                 sync_interval=SYNC_INTERVAL[self.spec.ack],
             )
             if len(ports) > 1:

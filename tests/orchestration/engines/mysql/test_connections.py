@@ -63,7 +63,7 @@ class Servers:
 
     @property
     def socket(self):
-        return self.cluster.home / "0.sock"
+        return self.cluster.home / "0" / "mysql.sock"
 
     def url(self, query="", user="quorumeter", index=0):
         query = query.format_map(vars(self.certificates))
