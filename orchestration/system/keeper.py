@@ -34,7 +34,9 @@ def keep(command: str) -> int:
     if sys.platform == "linux":  # orphans then become children of this process
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     mark = secrets.token_hex(16)
-    shell = user_command.start(command, {MARK_VARIABLE: mark}, sys.stdout.buffer)
+    shell = user_command.start(
+        command, {MARK_VARIABLE: mark}, sys.stdout.buffer, shares_session=True
+    )
     try:
         threading.Thread(target=_await_end_of_input, args=(must_stop,), daemon=True).start()
         _watch(shell, mark, must_stop)
@@ -70,13 +72,22 @@ def _members(mark: str) -> list[processes.ProcessMark]:
     """Return the command's running processes."""
     if psutil.LINUX:
         return [member for member in processes.descendants() if processes.find_own(member)]
-    # Elsewhere, only an inherited variable identifies an orphan.
+    # Elsewhere, an orphan is identified by its session or by an inherited variable. A daemon leaves
+    # the session. macOS hides the variables of system programs, and of those that set their title.
     members: set[processes.ProcessMark] = set()
     for process in psutil.process_iter():
         with suppress(psutil.Error, OSError):
-            if processes.has_variable(process, MARK_VARIABLE, mark):
+            if _is_in_our_session(process.pid) or processes.has_variable(
+                process, MARK_VARIABLE, mark
+            ):
                 members.update(processes.mark(member.pid) for member in processes.family(process))
-    return list(members)
+    return [member for member in members if processes.find_own(member)]
+
+
+def _is_in_our_session(pid: int) -> bool:
+    """Whether another process is in the session that this one leads."""
+    # macOS lists its kernel as process 0, which getsid takes to mean the caller.
+    return sys.platform != "win32" and pid not in {0, os.getpid()} and os.getsid(pid) == os.getpid()
 
 
 def _reap_orphans(shell: processes.Child) -> None:

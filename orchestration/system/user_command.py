@@ -17,11 +17,14 @@ KEPT_BYTES: Final = 1_000_000
 MAX_OUTPUT_BYTES: Final = 100_000_000
 
 
-def start(command: str, variables: Mapping[str, str], output: IO[bytes]) -> processes.Child:
-    """Run the command in a shell.
+def start(
+    command: str, variables: Mapping[str, str], output: IO[bytes], *, shares_session: bool = False
+) -> processes.Child:
+    """Run the command in a shell, which gets its own process group except on Windows.
 
     Args:
         output: a file, because a server that the command starts would keep a pipe open.
+        shares_session: whether it stays in this process's session.
     """
     return subprocess.Popen(  # noqa: S602 - the user's own command line
         command,
@@ -30,7 +33,8 @@ def start(command: str, variables: Mapping[str, str], output: IO[bytes]) -> proc
         stdin=subprocess.DEVNULL,
         stdout=output,
         stderr=output,
-        start_new_session=sys.platform != "win32",
+        start_new_session=not shares_session,
+        process_group=0 if shares_session else None,
     )
 
 

@@ -1,6 +1,7 @@
 """The processes behind --app. These tests also run on Windows."""
 
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from orchestration.config.target import refuse_passwords
 from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import UsageError
 from orchestration.runner.application import ApplicationError, running_application
+from orchestration.system import keeper
 from orchestration.system.network import HOST, free_ports
 from orchestration.system.user_command import KEPT_BYTES
 
@@ -39,6 +41,14 @@ subprocess.Popen(
     env={{}} if sys.platform == "linux" else None,
 )
 """
+KEEPER_ON_MACOS = """
+import sys, psutil
+from orchestration.system import keeper
+psutil.LINUX, sys.platform = False, "darwin"
+psutil.Process.environ = lambda process: {}
+sys.exit(keeper.keep(sys.argv[1]))
+"""
+needs_sessions = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no POSIX sessions")
 SERVERS = pytest.mark.parametrize("source", [SERVER, DAEMON], ids=["foreground", "daemon"])
 
 
@@ -88,6 +98,31 @@ def test_an_interrupt_leaves_no_process(options, source):
         assert not is_gone()
         raise KeyboardInterrupt
     assert is_gone()
+
+
+@needs_sessions
+@pytest.mark.parametrize("ending", ["; true", "&"], ids=["child", "orphan"])
+def test_a_server_with_unreadable_variables_is_stopped(options, monkeypatch, tmp_path, ending):
+    """Imitates macOS, which hides them once a process has set its title, as npm does."""
+    Path("keeper_on_macos.py").write_text(KEEPER_ON_MACOS)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(keeper, "__name__", "keeper_on_macos")
+    options["command"] += ending
+    try:
+        with start(SERVER, options) as application:
+            assert application.exit_code is None
+        assert is_gone()
+    finally:
+        wait_until(Path("variables").exists, "the application has not started")
+        if not is_gone():
+            server().kill()
+
+
+@needs_sessions
+def test_the_kernel_is_not_part_of_the_application():
+    """On macOS it is process 0, and the ancestor of all others."""
+    check = "from orchestration.system import keeper; assert not keeper._is_in_our_session(0)"
+    subprocess.run([sys.executable, "-c", check], check=True, start_new_session=True)
 
 
 def test_no_process_is_left_if_the_tool_is_killed(options):
