@@ -54,6 +54,14 @@ def with_variables(command: str, variables: Mapping[str, str], folder: object) -
     return f"cd {quote(folder)} && {join([*assignments, 'sh', '-c', command])}"
 
 
+def how_to_pass_to_app(name: str, source: str) -> str:
+    """Return an example, as a phrase, in which ``--app`` copies one variable to another."""
+    if os.name == "nt":
+        # On a command line, cmd.exe would insert the user's own value, whatever the quotes.
+        return f'as with `set "{name}=%{source}%"` in a batch file that --app runs'
+    return f"as in --app '{name}=${source} COMMAND'"
+
+
 def to_words(options: Mapping[str, object]) -> list[str]:
     """Return options as arguments.
 

@@ -246,10 +246,10 @@ EXISTING_CLUSTER = (
         "--set-quorum",
         "quorum_command",
         metavar="COMMAND",
-        help="Shell command that sets k to $QUORUMETER_K, if a manager such as Patroni owns the "
-        "setting. Quorumeter waits until the server shows that k, and restores the original k in "
-        "the same way. On MongoDB, Valkey and Redis, the command reconfigures the application "
-        "behind -f instead.",
+        help="Shell command that sets k to the variable QUORUMETER_K, if a manager such as Patroni "
+        "owns the setting. Quorumeter waits until the server shows that k, and restores the "
+        "original k in the same way. On MongoDB, Valkey and Redis, the command reconfigures the "
+        "application behind -f instead.",
     ),
     password,
     confirmed,

@@ -165,7 +165,7 @@ def calibrate(
 @command(
     examples={
         "quorumeter advise": "Recommend a k based on the latest runs.",
-        "quorumeter advise --require 'p99<80ms and loss_events/yr<0.1'": (
+        'quorumeter advise --require "p99<80ms and loss_events/yr<0.1"': (
             "Require p99 below 80 ms, and data loss less than once in ten years."
         ),
     },

@@ -53,7 +53,7 @@ OUTPUT = (
         "quorumeter sweep --engine postgres --ack fsync --delay 1:2,30:40": (
             "Measure a local PostgreSQL cluster with a near and a distant standby."
         ),
-        "quorumeter sweep --k 0,3 --threshold 'p99 < 150ms at k=3'": (
+        'quorumeter sweep --k 0,3 --threshold "p99 < 150ms at k=3"': (
             "Measure the built-in store, and fail a CI job if k=3 is too slow."
         ),
     },
@@ -198,10 +198,10 @@ def parse_precision(text: str, name: str) -> float:
 
 @command(
     examples={
-        "quorumeter saturate --k 0,3 --slo 'p99 < 200ms'": (
+        'quorumeter saturate --k 0,3 --slo "p99 < 200ms"': (
             "Compare the throughput of the built-in store at k=0 and k=3."
         ),
-        "quorumeter saturate --engine postgres --followers 2 --slo 'p99 < 20ms'": (
+        'quorumeter saturate --engine postgres --followers 2 --slo "p99 < 20ms"': (
             "Measure a local PostgreSQL cluster with two standbys."
         ),
     },

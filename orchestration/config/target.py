@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 
+from orchestration import shell
 from orchestration.config.application import command_has_password
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.address import scheme_of
@@ -46,9 +47,10 @@ def _reveals_password(option: str, argument: str) -> bool:
 
 
 def _password_error(name: str) -> UsageError:
+    example = shell.how_to_pass_to_app("DB_PASSWORD", "DATABASE_PASSWORD")
     advice = {
         **dict.fromkeys(("--host", "-H"), "let the workload read it from an environment variable"),
-        "--app": "refer to a variable in single quotes, as in 'DB_PASSWORD=$DATABASE_PASSWORD ...'",
+        "--app": f"refer to a variable, {example}",
         "--trigger": "let the command read it from the environment, or put the command in a script",
     }.get(
         name,

@@ -13,6 +13,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 import httpx
 
+from orchestration import shell
 from orchestration.config.application import HTTP_PORTS, listening_address
 from orchestration.config.target import engines_of, known_passwords
 from orchestration.engines.interface.address import scheme_of
@@ -71,12 +72,13 @@ class RunningApplication:
         return "\n  ".join([heading, *(line[:SHOWN_LINE_CHARACTERS] for line in lines)])
 
     def unused_database_error(self) -> ApplicationError:
+        example = shell.how_to_pass_to_app("MY_DATABASE", "DATABASE_URL")
         return ApplicationError(
             "The run was stopped because the application did not connect to the database in "
             "DATABASE_URL. If it uses another database, its startup and its first requests may "
             "have changed data there. Pass the address under the name that the application reads, "
-            "as in --app 'MY_DATABASE=$DATABASE_URL COMMAND', and let the locustfile send requests "
-            f"that use the database. {self.last_lines()}"
+            f"{example}, and let the locustfile send requests that use the database. "
+            f"{self.last_lines()}"
         )
 
     def wait_until_ready(self, host: str, timeout_s: float) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 import pytest
 
+from orchestration import shell
 from orchestration.cli import cluster, drill, faults, runs, sweep
 from orchestration.cli.cluster_options import EXISTING_CLUSTER
 from orchestration.cli.command import Command
@@ -128,6 +129,15 @@ def test_example_is_accepted_by_its_command(command, line, output):
         assert json.loads(output(name, *arguments, "--dry-run", "--json"))
     if name == "predict":
         assert json.loads(output(name, *arguments, "--json"))
+
+
+@pytest.mark.parametrize("line", [line for _, line in EXAMPLES if re.search("['<>]", line)])
+def test_example_is_quoted_for_this_shell(line, tmp_path):
+    """Runs it with sh, or with cmd.exe on Windows and under Wine."""
+    (tmp_path / "quorumeter").write_text("import json, sys; print(json.dumps(sys.argv))")
+    command = f"{shell.quote(sys.executable)} {line}"
+    printed = subprocess.check_output(command, shell=True, cwd=tmp_path, stdin=subprocess.DEVNULL)  # noqa: S602
+    assert json.loads(printed) == shlex.split(line)
 
 
 def test_examples_of_requirements_are_valid():

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shlex
 import socket
 import subprocess
 import sys
@@ -195,3 +197,28 @@ def test_a_command_may_refer_to_a_password_but_not_contain_it(command):
         refuse_passwords(["--app", command.format(reference)])
     with pytest.raises(UsageError, match="--app contains a password"):
         refuse_passwords(["--app", command.format("hunter2")])
+
+
+def test_the_advice_on_passing_a_variable_works_in_this_shell(options, monkeypatch):
+    """Runs it with sh, or with cmd.exe on Windows and under Wine."""
+    monkeypatch.setenv("DATABASE_URL", "inherited")
+    options["password"] = "0123abcd"  # like a real one; Wine expands a % in a value again
+    with start(SERVER, options) as application:
+        advice = str(application.unused_database_error())
+    with pytest.raises(UsageError) as refusal:
+        refuse_passwords(["--app", "DB_PASSWORD=hunter2 serve"])
+    advice += str(refusal.value)
+    (port,) = free_ports(1)
+    command = f'"{sys.executable}" app.py {port}'
+    if sys.platform == "win32":
+        lines = [*re.findall(r"`(set .*?)` in a batch file", advice), "%*"]
+        Path("serve.bat").write_text("\n".join(lines))
+        command = f"serve.bat {command}"
+    else:
+        for example in re.findall(r"--app ('.*?')", advice):
+            command = shlex.split(example)[0].replace("COMMAND", command)
+    refuse_passwords(["--app", command])
+    with start(SERVER, options | {"command": command, "host": f"http://{HOST}:{port}"}):
+        variables = json.loads(Path("variables").read_text())
+    assert variables["MY_DATABASE"] == variables["DATABASE_URL"] != "inherited"
+    assert variables["DB_PASSWORD"] == options["password"]
