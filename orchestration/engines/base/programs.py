@@ -33,8 +33,12 @@ def find_program(wanted: Program) -> Path:
         if not missing:
             return path
         problems.append(f"{missing[0]} was not found beside {path}.")
-    problem = problems[0] if problems else f"{wanted.name} was not found."
-    raise ClusterError(f"{problem} {_how_to_install(wanted)}")
+    if problems:
+        raise ClusterError(f"{problems[0]} {_how_to_install(wanted)}")
+    raise ClusterError(
+        f"{wanted.name} was not found. {_how_to_install(wanted)} If it is already installed, add "
+        "its folder to the PATH."
+    )
 
 
 def find_programs(engine: Engine) -> list[Path]:
@@ -73,11 +77,11 @@ def _candidates(wanted: Program) -> Iterator[Path]:
     for folder in (*os.get_exec_path(), sysconfig.get_path("scripts")):
         if executable := shutil.which(wanted.name, path=folder):
             yield Path(executable)
-    for pattern in wanted.places:
-        anchor = Path(pattern).anchor
+    # The places of other systems are not absolute paths here.
+    for pattern in filter(Path.is_absolute, map(Path, wanted.places)):
         # Sorted by number: 15 is newer than 9.
         yield from sorted(
-            Path(anchor).glob(str(Path(pattern).relative_to(anchor))),
+            Path(pattern.anchor).glob(str(pattern.relative_to(pattern.anchor))),
             key=lambda path: _numbers(str(path)),
             reverse=True,
         )
@@ -85,11 +89,10 @@ def _candidates(wanted: Program) -> Iterator[Path]:
 
 def version_of(program: Path) -> str:
     """A program's version as numbers; empty if it does not print one."""
-    # Some programs print their path first, which may also contain numbers.
+    # Some programs print their path first, which may contain numbers and be spelled unlike ours.
+    folder = re.compile(rf"^.*[/\\]{re.escape(program.stem)}|^\S*/")
     outputs = (_output(program, option) for option in ("--version", "-v"))
-    matches = (
-        _VERSION.search(re.sub(r"^\S*/", "", text.replace(str(program), ""))) for text in outputs
-    )
+    matches = (_VERSION.search(folder.sub("", text)) for text in outputs)
     return next((match.group() for match in matches if match), "")
 
 
@@ -100,6 +103,7 @@ def _output(program: Path, option: str) -> str:
             [program, option],
             capture_output=True,
             text=True,
+            errors="replace",
             timeout=VERSION_TIMEOUT_S,
             check=False,
         ).stdout

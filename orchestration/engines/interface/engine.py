@@ -1,5 +1,6 @@
 """`Engine`: what Quorumeter knows about one replicated database before it starts a cluster."""
 
+import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -35,7 +36,7 @@ class Program:
 
     Attributes:
         name: the name of its file.
-        places: glob patterns of its path, for systems that install it outside the PATH.
+        places: glob patterns of its full path, for systems that install it outside the PATH.
         package: Debian's package; empty if there is none.
         conda: conda-forge's package; empty if there is none.
         pypi: the pip requirement; empty if there is none.
@@ -57,6 +58,16 @@ class Program:
     pypi: str = ""
     licence: str = ""
     tools: tuple[str, ...] = ()
+
+
+def in_homebrew(formula: str, name: str) -> tuple[str, ...]:
+    """Return `Program.places` for versions such as postgresql@17, which are not on the PATH."""
+    return tuple(f"{root}/opt/{formula}*/bin/{name}" for root in ("/opt/homebrew", "/usr/local"))
+
+
+def in_program_files(folder: str, name: str) -> str:
+    """Return one of `Program.places` for an installer for Windows."""
+    return f"{os.environ.get('PROGRAMFILES', 'C:/Program Files')}/{folder}/bin/{name}.exe"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

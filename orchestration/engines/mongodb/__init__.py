@@ -3,7 +3,14 @@
 from typing import Final
 
 from orchestration.engines.interface.address import check_parameters
-from orchestration.engines.interface.engine import OWN_RULE, Engine, Manual, Program
+from orchestration.engines.interface.engine import (
+    OWN_RULE,
+    Engine,
+    Manual,
+    Program,
+    in_homebrew,
+    in_program_files,
+)
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.mongodb.address import (
     DEFAULT_PORT,
@@ -76,7 +83,16 @@ MONGODB: Final = MongoEngine(
         "A write that a majority of the members acknowledged survives the failure of the "
         "primary. A write that fewer members acknowledged can be rolled back."
     ),
-    program=Program("mongod", conda="mongodb", oldest="5.0", licence="SSPL"),
+    program=Program(
+        "mongod",
+        places=(
+            *in_homebrew("mongodb-community", "mongod"),
+            in_program_files("MongoDB/Server/*", "mongod"),
+        ),
+        conda="mongodb",
+        oldest="5.0",
+        licence="SSPL",
+    ),
     has_password=True,
     needs_disk=True,
     settings={

@@ -7,7 +7,13 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.interface.engine import Engine, Manual, Program
+from orchestration.engines.interface.engine import (
+    Engine,
+    Manual,
+    Program,
+    in_homebrew,
+    in_program_files,
+)
 from orchestration.engines.interface.spec import ClusterSpec
 
 LOCAL_DATABASE: Final = "quorumeter"
@@ -63,7 +69,12 @@ MARIADB: Final = MysqlFamily(
     ),
     program=Program(
         "mariadbd",
-        places=("/usr/sbin/mariadbd", "/usr/sbin/mysqld"),
+        places=(
+            "/usr/sbin/mariadbd",
+            "/usr/sbin/mysqld",
+            *in_homebrew("mariadb", "mariadbd"),
+            in_program_files("MariaDB *", "mariadbd"),
+        ),
         package="mariadb-server",
         says="MariaDB",  # MySQL has a mysqld, too
         tools=("mariadb-install-db", "mariadb-dump", "mariadb"),
@@ -131,7 +142,12 @@ MYSQL: Final = replace(
     ),
     program=Program(
         "mysqld",
-        places=("/usr/sbin/mysqld",),
+        places=(
+            "/usr/sbin/mysqld",
+            "/usr/local/mysql/bin/mysqld",
+            *in_homebrew("mysql", "mysqld"),
+            in_program_files("MySQL/MySQL Server *", "mysqld"),
+        ),
         conda="mysql-server mysql-client",
         unless="MariaDB",
         oldest="8.0.30",

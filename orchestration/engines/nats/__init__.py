@@ -26,7 +26,7 @@ NATS: Final = Engine(
         "With the default sync_interval, an operating system crash on one machine can lose it if "
         "another server is slow at the same time (jepsen.io/analyses/nats-2.12.1)."
     ),
-    program=Program("nats-server", package="nats-server"),
+    program=Program("nats-server", places=("/usr/sbin/nats-server",), package="nats-server"),
     needs_disk=True,
     delay_ms=(0.0, 0.0),
     promotes=(OWN_RULE,),

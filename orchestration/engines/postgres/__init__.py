@@ -4,7 +4,13 @@ import re
 from typing import Final
 
 from orchestration.engines.interface.address import without_driver
-from orchestration.engines.interface.engine import Engine, Manual, Program
+from orchestration.engines.interface.engine import (
+    Engine,
+    Manual,
+    Program,
+    in_homebrew,
+    in_program_files,
+)
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 
@@ -56,6 +62,17 @@ class Postgres(Engine):
             )
 
 
+def _places_of(name: str) -> tuple[str, ...]:
+    return (
+        f"/usr/lib/postgresql/*/bin/{name}",
+        f"/usr/pgsql-*/bin/{name}",
+        *in_homebrew("postgresql", name),
+        f"/Applications/Postgres.app/Contents/Versions/*/bin/{name}",
+        f"/Library/PostgreSQL/*/bin/{name}",
+        in_program_files("PostgreSQL/*", name),
+    )
+
+
 POSTGRES: Final = Postgres(
     name="postgres",
     title="PostgreSQL, synchronous replication",
@@ -84,7 +101,7 @@ POSTGRES: Final = Postgres(
     ),
     program=Program(
         "postgres",
-        places=("/usr/lib/postgresql/*/bin/postgres",),
+        places=_places_of("postgres"),
         package="postgresql",
         conda="postgresql",
         oldest="14",
@@ -92,7 +109,7 @@ POSTGRES: Final = Postgres(
     ),
     pgbench=Program(
         "pgbench",
-        places=("/usr/lib/postgresql/*/bin/pgbench", "/usr/pgsql-*/bin/pgbench"),
+        places=_places_of("pgbench"),
         package="postgresql",
         conda="postgresql",
         # Debian has a wrapper of this name even if pgbench itself is not installed.

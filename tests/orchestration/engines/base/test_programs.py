@@ -4,6 +4,7 @@ import os
 import shutil
 import stat
 import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,17 +14,23 @@ from orchestration.cli.main import run
 from orchestration.engines.base import ownership, programs
 from orchestration.engines.base.ownership import NOBODY, Account
 from orchestration.engines.interface.engine import Program
+from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.valkey import REDIS
 from orchestration.errors import ClusterError
 from orchestration.installation import command_to_install
 from tests.orchestration.clusters import cluster_of
 
+IS_WINDOWS = sys.platform == "win32"
+SUFFIX = ".bat" if IS_WINDOWS else ""
 as_root = pytest.mark.usefixtures("require_root")
 
 
-def make_program(path, version="1.2.3"):
+def make_program(path, version="1.2.3", name="server"):
+    """Write a program that prints its version: a shell script, or on Windows a batch file."""
+    path = path.with_name(path.name + SUFFIX)
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(f"#!/bin/sh\necho server {version}\n", encoding="ascii")
+    first_line = "@echo off" if IS_WINDOWS else "#!/bin/sh"
+    path.write_text(f"{first_line}\necho {name} {version}\n", encoding="ascii")
     path.chmod(0o755)
     return path
 
@@ -31,24 +38,69 @@ def make_program(path, version="1.2.3"):
 def test_the_newest_of_several_versions_is_taken(tmp_path):
     """By number, as 9 comes before 15."""
     paths = [make_program(tmp_path / version / "bin" / "serve-it") for version in ("9", "15")]
-    wanted = Program("serve-it", places=(str(tmp_path / "*" / "bin" / "serve-it"),))
+    wanted = Program("serve-it", places=(str(tmp_path / "*" / "bin" / f"serve-it{SUFFIX}"),))
     assert programs.find_program(wanted) == paths[1]
     assert programs.version_of(paths[1]) == "1.2.3"
 
 
-def test_a_number_in_the_path_is_not_a_version(tmp_path):
-    """MySQL prints its own path before its version."""
-    program = tmp_path / "3.11" / "serve-it"
-    make_program(program).write_text("#!/bin/sh\necho $0 Ver 9.6.0\n", encoding="ascii")
+@pytest.mark.parametrize(
+    "path",
+    ["%0" if IS_WINDOWS else "$0", "/opt/3.11/linked", r"'C:\MySQL Server 8.0\serve-it.exe'"],
+)
+def test_a_number_in_the_path_is_not_a_version(tmp_path, path):
+    """Imitates MySQL, which prints its own path before its version."""
+    program = make_program(tmp_path / "3.11" / "serve-it", "Ver 9.6.0", name=path)
     assert programs.version_of(program) == "9.6.0"
+
+
+WINDOWS_INSTALLATIONS = [
+    ("postgres", "%PROGRAMFILES%/PostgreSQL/17/bin/postgres.exe"),
+    ("mysql", "%PROGRAMFILES%/MySQL/MySQL Server 8.4/bin/mysqld.exe"),
+    ("mariadb", "%PROGRAMFILES%/MariaDB 11.4/bin/mariadbd.exe"),
+    ("mongodb", "%PROGRAMFILES%/MongoDB/Server/8.0/bin/mongod.exe"),
+]
+UNIX_INSTALLATIONS = [
+    ("postgres", "/usr/pgsql-17/bin/postgres"),
+    ("postgres", "/opt/homebrew/opt/postgresql@17/bin/postgres"),
+    ("postgres", "/Applications/Postgres.app/Contents/Versions/17/bin/postgres"),
+    ("postgres", "/Library/PostgreSQL/17/bin/postgres"),
+    ("mysql", "/usr/local/mysql/bin/mysqld"),
+    ("mysql", "/usr/local/opt/mysql@8.4/bin/mysqld"),
+    ("mariadb", "/opt/homebrew/opt/mariadb@11.4/bin/mariadbd"),
+    ("mongodb", "/opt/homebrew/opt/mongodb-community@8.0/bin/mongod"),
+    ("nats", "/usr/sbin/nats-server"),
+]
+
+
+@pytest.mark.parametrize(
+    ("engine", "path"), WINDOWS_INSTALLATIONS if IS_WINDOWS else UNIX_INSTALLATIONS
+)
+def test_a_server_is_found_where_its_installer_puts_it(tmp_path, engine, path):
+    """Imitates the installers' folders below a temporary one."""
+
+    def moved(place):
+        return tmp_path.joinpath(*Path(os.path.expandvars(place)).parts[1:])
+
+    moved(path).parent.mkdir(parents=True)
+    moved(path).touch()
+    places = tuple(str(moved(place)) for place in ENGINES[engine].program.places)
+    assert programs.find_program(Program("not-on-the-path", places)) == moved(path)
+
+
+def test_a_server_elsewhere_is_found_by_following_the_advice(tmp_path, monkeypatch):
+    program = make_program(tmp_path / "serve-it")
+    with pytest.raises(ClusterError, match="add its folder to the PATH"):
+        programs.find_program(Program("serve-it"))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    assert programs.find_program(Program("serve-it")) == program
 
 
 def test_the_path_comes_first(tmp_path, monkeypatch):
     """That is how a user selects the server to measure."""
     chosen = make_program(tmp_path / "chosen" / "serve-it")
-    make_program(tmp_path / "usual" / "serve-it")
+    usual = make_program(tmp_path / "usual" / "serve-it")
     monkeypatch.setenv("PATH", f"{chosen.parent}{os.pathsep}{os.environ['PATH']}")
-    wanted = Program("serve-it", places=(str(tmp_path / "usual" / "serve-it"),))
+    wanted = Program("serve-it", places=(str(usual),))
     assert programs.find_program(wanted) == chosen
 
 
@@ -144,7 +196,9 @@ def test_an_installation_without_a_tool_is_passed_over(tmp_path):
     """Debian has a server in sbin, and its tools in bin."""
     complete, _ = (make_program(tmp_path / name / "sbin" / "serve-it") for name in ("9", "15"))
     tool = make_program(tmp_path / "9" / "bin" / "dump-it")
-    wanted = Program("serve-it", places=(str(tmp_path / "*/sbin/serve-it"),), tools=("dump-it",))
+    wanted = Program(
+        "serve-it", places=(str(tmp_path / f"*/sbin/serve-it{SUFFIX}"),), tools=("dump-it",)
+    )
     assert programs.find_program(wanted) == complete
     assert programs.tool_of(complete, "dump-it") == tool
 
@@ -156,7 +210,9 @@ def test_a_missing_program_is_all_that_a_run_prints(
 ):
     for name in {"mysqld", "mysqldump", "mysql"} - {missing}:
         make_program(tmp_path / "bin" / name, "9.1.0")
-    monkeypatch.setattr(programs, "_candidates", lambda wanted: tmp_path.glob(f"*/{wanted.name}"))
+    monkeypatch.setattr(
+        programs, "_candidates", lambda wanted: tmp_path.glob(f"*/{wanted.name}{SUFFIX}")
+    )
     out = tmp_path / "runs"
     assert run([command, "--engine", "mysql", "--out", str(out)]) == 2
     printed = capsys.readouterr()
