@@ -1,5 +1,6 @@
 """The account for servers that refuse to run as root, and the files that it needs."""
 
+import ctypes
 import os
 import re
 import shutil
@@ -30,6 +31,11 @@ def unprivileged() -> Account | None:
         return None
     owner = Path(__file__).stat()
     return Account(owner.st_uid, owner.st_gid) if owner.st_uid else Account(NOBODY, NOBODY)
+
+
+def is_administrator() -> bool:
+    """Whether this process runs on Windows, in an elevated terminal."""
+    return sys.platform == "win32" and bool(ctypes.windll.shell32.IsUserAnAdmin())
 
 
 def make_home(wanted: Path, account: Account | None) -> Path:

@@ -4,11 +4,13 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from orchestration.engines.base import ownership
 from orchestration.engines.interface.engine import Engine, Program
 from orchestration.errors import ClusterError
 from orchestration.installation import command_to_install
@@ -42,8 +44,20 @@ def find_program(wanted: Program) -> Path:
 
 
 def find_programs(engine: Engine) -> list[Path]:
-    """Return the programs of a local cluster, its server first. Raises as `find_program` does."""
-    return [find_program(wanted) for wanted in (engine.program, *engine.companions) if wanted.name]
+    """Return the programs of a local cluster, its server first.
+
+    Raises:
+        ClusterError: One of them is not installed, or would refuse to run.
+    """
+    programs = [program for program in (engine.program, *engine.companions) if program.name]
+    paths = [find_program(program) for program in programs]
+    for program in programs:
+        if program.refuses_administrator and ownership.is_administrator():
+            raise ClusterError(
+                f"{program.name} refuses to run with an administrator's rights. Use a terminal "
+                'that was opened without "Run as administrator", or a standard account.'
+            )
+    return paths
 
 
 def tool_of(server: Path, name: str) -> Path:
@@ -58,6 +72,8 @@ def tool_of(server: Path, name: str) -> Path:
 
 
 def _how_to_install(program: Program) -> str:
+    if sys.platform == "win32" and not program.has_windows_version:
+        return "It has no official version for Windows, so use --attach with an existing cluster."
     ways = []
     if program.package:
         ways.append(f"your package manager (on Debian: apt install {program.package})")

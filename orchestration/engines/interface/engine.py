@@ -46,6 +46,8 @@ class Program:
         unless: a word in that output that identifies the other program.
         oldest: the oldest version that can be measured; empty if all can.
         tools: the other programs of its installation that a local cluster runs.
+        has_windows_version: whether its makers publish one.
+        refuses_administrator: whether it exits on Windows if it has an administrator's rights.
     """
 
     name: str
@@ -58,6 +60,8 @@ class Program:
     pypi: str = ""
     licence: str = ""
     tools: tuple[str, ...] = ()
+    has_windows_version: bool = True
+    refuses_administrator: bool = False
 
 
 def in_homebrew(formula: str, name: str) -> tuple[str, ...]:

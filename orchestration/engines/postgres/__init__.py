@@ -106,6 +106,7 @@ POSTGRES: Final = Postgres(
         conda="postgresql",
         oldest="14",
         tools=("initdb", "pg_basebackup", "psql"),
+        refuses_administrator=True,
     ),
     pgbench=Program(
         "pgbench",

@@ -102,7 +102,9 @@ VALKEY: Final = ValkeyEngine(
         "WAIT makes data loss less likely, but it does not make the store strongly consistent. "
         "According to the documentation of WAIT, a failover can still lose acknowledged writes."
     ),
-    program=Program("valkey-server", package="valkey-server", conda="valkey-server"),
+    program=Program(
+        "valkey-server", package="valkey-server", conda="valkey-server", has_windows_version=False
+    ),
     password_variable="REDISCLI_AUTH",  # noqa: S106 - a name
     other_secret_variables=(SENTINEL_PASSWORD_VARIABLE,),
     delay_ms=(0.0, 0.0),
@@ -128,6 +130,11 @@ REDIS: Final = replace(
     schemes=("redis", "redis+sentinel"),
     acks={kind: VALKEY.acks[kind] for kind in ("memory", "fsync")},
     program=Program(
-        "redis-server", package="redis-server", conda="redis-server", says="Redis", oldest="7.0"
+        "redis-server",
+        package="redis-server",
+        conda="redis-server",
+        says="Redis",
+        oldest="7.0",
+        has_windows_version=False,
     ),
 )

@@ -220,3 +220,25 @@ def test_a_missing_program_is_all_that_a_run_prints(
     assert line.startswith(f"quorumeter: {missing} was not found")
     assert "conda install -c conda-forge mysql-server mysql-client" in line
     assert not out.exists()
+
+
+@pytest.mark.parametrize("engine", ["postgres", "patroni"])
+def test_an_administrator_is_refused_before_anything_starts(tmp_path, monkeypatch, capsys, engine):
+    """Imitates an elevated terminal on Windows, and then an ordinary one."""
+    program = make_program(tmp_path / "serve-it", "17.2")
+    monkeypatch.setattr(programs, "find_program", lambda _: program)
+    monkeypatch.setattr(ownership, "is_administrator", lambda: True)
+    assert run(["sweep", "--engine", engine, "--out", str(tmp_path / "runs")]) == 2
+    assert "postgres refuses to run with an administrator's rights" in capsys.readouterr().err
+    assert not (tmp_path / "runs").exists()
+    assert programs.find_programs(REDIS)
+    monkeypatch.setattr(ownership, "is_administrator", lambda: False)
+    assert programs.find_programs(ENGINES[engine])
+
+
+@pytest.mark.parametrize("engine", ["valkey", "redis"])
+def test_nobody_is_told_to_install_a_server_that_their_system_lacks(monkeypatch, engine):
+    """The case of Windows runs there, and under Wine."""
+    monkeypatch.setattr(programs, "_candidates", lambda _: [])
+    expected = "no official version for Windows" if IS_WINDOWS else "apt install"
+    assert expected in programs.availability(ENGINES[engine]).why_not
