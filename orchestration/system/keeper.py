@@ -80,7 +80,7 @@ def _members(mark: str) -> list[processes.ProcessMark]:
             if _is_in_our_session(process.pid) or processes.has_variable(
                 process, MARK_VARIABLE, mark
             ):
-                members.update(processes.mark(member.pid) for member in processes.family(process))
+                members.update(processes.marks_of(processes.family(process)))
     return [member for member in members if processes.find_own(member)]
 
 

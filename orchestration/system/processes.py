@@ -296,10 +296,15 @@ def no_child_left() -> Iterator[None]:
 
 
 def descendants() -> list[ProcessMark]:
+    return marks_of(psutil.Process().children(recursive=True))
+
+
+def marks_of(processes: Sequence[psutil.Process]) -> list[ProcessMark]:
+    """The marks of those of these processes that still exist."""
     marks: list[ProcessMark] = []
-    for child in psutil.Process().children(recursive=True):
+    for process in processes:
         with suppress(psutil.Error):
-            marks.append(mark(child.pid))
+            marks.append(mark(process.pid))
     return marks
 
 

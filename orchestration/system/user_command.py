@@ -53,9 +53,7 @@ def end_of(output: IO[bytes], passwords: list[str]) -> bytes:
 def stop(child: processes.Child) -> None:
     marks = []
     with suppress(psutil.Error):
-        for member in processes.family(psutil.Process(child.pid)):
-            with suppress(psutil.Error):
-                marks.append(processes.mark(member.pid))
+        marks = processes.marks_of(processes.family(psutil.Process(child.pid)))
     processes.stop(marks)
     if sys.platform != "win32":
         with suppress(OSError):  # also those whose parent has exited

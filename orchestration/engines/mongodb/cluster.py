@@ -7,6 +7,7 @@ members elect their primary. A member that rejoins with writes that the others l
 from __future__ import annotations
 
 import secrets
+import sys
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import cached_property
@@ -173,8 +174,10 @@ class MongoCluster(MongoServers, ElectingCluster):
                 "setParameter": "enableLocalhostAuthBypass=false",
             }
             words = [f"--{name}={value}" for name, value in options.items()]
+            if sys.platform != "win32":  # there, the option does not exist
+                words.append("--nounixsocket")
             url = f"mongodb://{USER}@{HOST}:{port}/?{urlencode(concern)}"
-            self.spawn([self.program, *words, "--nounixsocket", "--quiet"], url)
+            self.spawn([self.program, *words, "--quiet"], url)
 
     def is_ready(self) -> bool:
         """Whether the primary sees all others as secondaries that have a write from its term."""

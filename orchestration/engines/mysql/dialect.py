@@ -77,13 +77,15 @@ class Dialect:
             return acknowledge
         lines = [
             "-- If an error stops this script, restore super_read_only yourself.",
+            "SET @suffix = IF(@@version_compile_os LIKE 'Win%', '.dll', '.so');",
             "SET @was_read_only = @@super_read_only;",
             "SET GLOBAL super_read_only = OFF;",
         ]
         for plugin in (self.source, self.replica):
-            library = f"semisync_{plugin.removeprefix(_PREFIX)}.so"
+            library = f"semisync_{plugin.removeprefix(_PREFIX)}"
             lines += [
-                f"SELECT IF(COUNT(*), 'DO 0', 'INSTALL PLUGIN {plugin} SONAME ''{library}''')",
+                f"SET @library = QUOTE(CONCAT('{library}', @suffix));",
+                f"SELECT IF(COUNT(*), 'DO 0', CONCAT('INSTALL PLUGIN {plugin} SONAME ', @library))",
                 f"  FROM information_schema.plugins WHERE plugin_name = '{plugin}' INTO @step;",
                 "PREPARE step FROM @step; EXECUTE step;",
             ]

@@ -52,6 +52,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     )
     accounts: ClassVar[str]
     """Statements after which only our user can log in. Each server executes them itself."""
+    server_flags: ClassVar[tuple[str, ...]] = ()
     client_program: ClassVar[str]
     client_options: ClassVar[tuple[str, ...]] = ()
     replica: ClassVar[str]
@@ -92,7 +93,8 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             **semisync.parameters(self.policy(0)),
         }
         words = [f"--{name}={value}" for name, value in options.items()]
-        return [self.program, "--no-defaults", *words]
+        # Without --console, a server on Windows logs to a file in its datadir.
+        return [self.program, "--no-defaults", "--console", *self.server_flags, *words]
 
     @abstractmethod
     def _own_options(self) -> dict[str, object]:

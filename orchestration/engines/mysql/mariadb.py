@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.base.cluster import by_location
@@ -60,13 +61,11 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
         self._ask(url, "REVOKE READ_ONLY ADMIN, SUPER ON *.* FROM CURRENT_USER")
 
     def _make_database(self) -> None:
-        words = {"datadir": self.home / EMPTY, "auth-root-authentication-method": "normal"}
-        self.run(
-            tool_of(self.program, "mariadb-install-db"),
-            "--no-defaults",
-            *(f"--{name}={value}" for name, value in words.items()),
-            "--skip-test-db",
-        )
+        options = ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"]
+        if sys.platform == "win32":
+            options = []  # there it is another program, which has none of them
+        installer = tool_of(self.program, "mariadb-install-db")
+        self.run(installer, *options, f"--datadir={self.home / EMPTY}")
 
     def _copy_data(self, url: str) -> None:
         self._dump_and_load(url, "mariadb-dump", "--master-data", "--gtid")

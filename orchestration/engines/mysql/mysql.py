@@ -7,6 +7,7 @@ uses them in its variables. A deployment may use the older terms in either.
 from __future__ import annotations
 
 import re
+import sys
 from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.base.cluster import by_location
@@ -58,6 +59,8 @@ SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1
 class MysqlCluster(MysqlQueries, LocalSemiSync):
     """Servers on this machine."""
 
+    # On Windows, the process that we measure and stop would otherwise only monitor the real server.
+    server_flags = ("--no-monitor",) if sys.platform == "win32" else ()
     client_program, client_options = "mysql", ("--get-server-public-key",)
     accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
 
@@ -82,7 +85,12 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
             "--auto-generate-certs=OFF",
         )
         self.run(
-            self.program, "--no-defaults", "--initialize-insecure", f"--datadir={folder}", *small
+            self.program,
+            "--no-defaults",
+            "--console",
+            "--initialize-insecure",
+            f"--datadir={folder}",
+            *small,
         )
         (folder / "auto.cnf").unlink()  # each server generates its own UUID
 

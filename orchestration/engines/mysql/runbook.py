@@ -5,6 +5,7 @@ work. A replica then stops applying transactions until the timeout, and falls ba
 replication. Once promoted, it stays so until writes pause for a round trip.
 """
 
+import sys
 from collections.abc import Iterator, Mapping
 
 from orchestration.engines.interface.runbook import (
@@ -28,12 +29,13 @@ EVERY_SERVER = "On every server, except replicas that you would never promote"
 
 
 def parameters(policy: Policy) -> dict[str, str]:
-    """Return the options with which a server can take either role. Its switch is off."""
+    """Return the options with which a local server can take either role. Its switch is off."""
     dialect = dialect_of(policy.engine)
     options = {f"{dialect.replica}_enabled": "1", **_measured_settings(policy, dialect)}
     if dialect.is_mariadb:
         return {"log_slave_updates": "1", **options}
-    return {"plugin_load_add": "semisync_source.so;semisync_replica.so", **options}
+    suffix = "dll" if sys.platform == "win32" else "so"
+    return {"plugin_load_add": f"semisync_source.{suffix};semisync_replica.{suffix}", **options}
 
 
 def _measured_settings(policy: Policy, dialect: Dialect) -> dict[str, str]:

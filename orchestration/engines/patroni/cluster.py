@@ -22,6 +22,7 @@ from orchestration.engines.etcd import cluster as etcd
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.patroni import SERVER, runbook
 from orchestration.engines.postgres.local import (
+    LOCALE,
     PARAMETERS,
     USER,
     PostgresCluster,
@@ -56,6 +57,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
 
     def launch(self, ports: Sequence[int]) -> None:
         self._script, self._variables = make_runnable_script(self.program, self.account, self.home)
+        self._variables |= LOCALE
         self._server = make_runnable(find_program(SERVER), self.account, self.home).resolve()
         self._api_ports = free_ports(len(ports))
         store = self._start_etcd()

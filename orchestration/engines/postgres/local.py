@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, ClassVar
 from urllib.parse import urlsplit
@@ -18,6 +19,7 @@ from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.queries import SETTING, PostgresServers
 from orchestration.errors import ClusterError
+from orchestration.system import processes
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
@@ -39,6 +41,8 @@ PARAMETERS = {
     "wal_retrieve_retry_interval": "100ms",  # between attempts to reach the primary
     "lc_messages": "C",  # in English, as `start` looks for PORT_TAKEN in the log
 }
+# Without a locale, a server on macOS aborts with "postmaster became multithreaded during startup".
+LOCALE = {"LC_ALL": "C"}
 # The standby that has received the most WAL is promoted, or with "most-applied", replayed the most.
 POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
 RECEIVING = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
@@ -50,15 +54,21 @@ PSQL_ERROR = re.compile(
 )
 
 
+def _end_server(server: psutil.Process) -> None:
+    if sys.platform == "win32":
+        # A terminated server cannot stop its children, whose open files could not be removed.
+        processes.stop(processes.marks_of(processes.family(server)))
+    else:
+        # SIGQUIT does not wait for clients, nor write a checkpoint of data that is deleted anyway.
+        server.send_signal(signal.SIGQUIT)
+
+
 class PostgresCluster(PostgresServers, LocalCluster):
     """Servers on this machine; each standby starts from a copy of the primary's files."""
 
     refuses_root = True
     unset = ("PG",)
-    ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.send_signal(
-        # SIGQUIT does not wait for clients, nor write a checkpoint of data that is deleted anyway.
-        getattr(signal, "SIGQUIT", signal.SIGTERM)
-    )
+    ask_to_end: ClassVar[Callable[[psutil.Process], None]] = _end_server
 
     def launch(self, ports: Sequence[int]) -> None:
         self._make_database()
@@ -70,12 +80,11 @@ class PostgresCluster(PostgresServers, LocalCluster):
             give(folder, self.account)
         for index, port in enumerate(ports):
             url = f"postgresql://{USER}@{HOST}:{port}/postgres"
-            self.spawn(self._command(index, port), url, None, **self._login)
+            self.spawn(self._command(index, port), url, None, **self._variables)
 
     @property
-    def _login(self) -> dict[str, str]:
-        """The environment variable with the password."""
-        return {"PGPASSWORD": self.secret}
+    def _variables(self) -> dict[str, str]:
+        return {"PGPASSWORD": self.secret, **LOCALE}
 
     def _command(self, index: int, port: int) -> list[str | Path]:
         options = {
@@ -106,7 +115,9 @@ class PostgresCluster(PostgresServers, LocalCluster):
         (folder / "standby.signal").touch()
         self._set_leader(index, self.link_to_leader(index, leader.port or 0))
         give(folder, self.account)
-        self.spawn(self._command(index, urlsplit(url).port or 0), url, index=index, **self._login)
+        self.spawn(
+            self._command(index, urlsplit(url).port or 0), url, index=index, **self._variables
+        )
 
     def remove(self, folder: Path) -> None:
         free_shared_memory(self, self.program, folder)
