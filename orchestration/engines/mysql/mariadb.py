@@ -23,7 +23,7 @@ CREATE USER {user}@'{host}' IDENTIFIED BY '{secret}';
 GRANT ALL ON *.* TO {user}@'{host}' WITH GRANT OPTION;
 """
 CHANGE = """CHANGE MASTER TO MASTER_HOST=%s, MASTER_PORT=%s, MASTER_USER=%s, MASTER_PASSWORD=%s,
-MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1
+MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_SSL=0, MASTER_SSL_VERIFY_SERVER_CERT=0
 """
 
 
@@ -44,6 +44,8 @@ class MariadbQueries(SemiSyncQueries):
 
 
 class MariadbCluster(MariadbQueries, LocalSemiSync):
+    # Since version 11.4, servers and clients would use TLS, unlike with the other engines.
+    server_flags = client_options = ("--skip-ssl",)
     client_program = "mariadb"
     accounts, replica, change = ACCOUNTS, "SLAVE", CHANGE
 

@@ -11,6 +11,7 @@ import pytest
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.dialect import Dialect
+from orchestration.engines.mysql.mariadb import MariadbCluster
 from orchestration.engines.postgres.local import PostgresCluster
 from orchestration.errors import UsageError
 from orchestration.system import processes
@@ -114,3 +115,20 @@ child.wait()
             assert processes.find_own(child) is None
         finally:
             processes.stop([child])
+
+
+def test_mariadb_uses_no_tls(tmp_path, require_server, require_program, monkeypatch):
+    """Imitates version 11.4, whose server has a certificate unless TLS is turned off."""
+    require_server("mariadb")
+    request = [require_program("openssl"), "req", "-x509", "-nodes", "-subj", "/CN=test"]
+    spawn = MariadbCluster.spawn
+
+    def spawn_with_certificate(cluster, command, url):
+        key, certificate = cluster.home / "key.pem", cluster.home / "certificate.pem"
+        cluster.run(*request, "-newkey", "rsa:2048", "-keyout", key, "-out", certificate)
+        defaults = [f"--ssl-key={key}", f"--ssl-cert={certificate}"]
+        spawn(cluster, [*command[:2], *defaults, *command[2:]], url)
+
+    monkeypatch.setattr(MariadbCluster, "spawn", spawn_with_certificate)
+    with opened("mariadb", tmp_path) as cluster:
+        assert cluster._ask(cluster.leader_url, "SELECT @@have_ssl") == [("DISABLED",)]
