@@ -204,6 +204,7 @@ class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
     measured: list[Measured]
     orders: dict[int, list[Step]]
     promises: dict[str, str]
+    warnings: list[str] = []
 
 
 def compare_engines(runs: Sequence[Run]) -> EngineComparison:
@@ -223,6 +224,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
         promises={
             name: engine.promise for name, engine in engines.items() if engine and engine.promise
         },
+        warnings=sorted({text for run in runs for text in wording.flush_warnings(run.manifest)}),
     )
 
 
@@ -363,6 +365,7 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
     warnings = cautions(
         (result.engine, result.configuration.shown_ms.get("p50")) for result in measured
     )
+    warnings += map(Caution, comparison.warnings)
     if len(comparison.loads) > 1:
         loads = series(comparison.loads)
         warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))

@@ -139,6 +139,17 @@ def is_attached(manifest: Manifest) -> bool:
     return manifest.cluster.place == "attached"
 
 
+def flush_warnings(manifest: Manifest) -> list[str]:
+    if not manifest.cached_flush_setting:
+        return []
+    warning = (
+        f"With `{manifest.cached_flush_setting}` on this server's system, flushed writes can stay "
+        f"in the drive's cache, so {manifest.cluster.engine} may look faster than with durable "
+        "writes."
+    )
+    return [warning]
+
+
 def cores(manifest: Manifest) -> str:
     """Return a sentence on which processes shared cores."""
     if manifest.settings.is_pinned:

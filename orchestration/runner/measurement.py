@@ -15,6 +15,7 @@ from orchestration.config.scenario import BURN_IN
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import (
     DescribesQuorum,
+    ReportsFlushes,
     ReportsWaits,
     RevealsItself,
     SetsQuorum,
@@ -69,6 +70,7 @@ class _ObservedFields(msgspec.Struct, kw_only=True, omit_defaults=True):
     engine_version: str = ""
     engine_program: str = ""
     relay_ms: float | None = None
+    cached_flush_setting: str = ""
     follower_names: list[str] = []
     left_out_names: list[str] = []
 
@@ -341,6 +343,8 @@ class Measurement:
             follower_names=list(info.follower_names),
             left_out_names=list(info.left_out_names),
         )
+        if isinstance(cluster, ReportsFlushes):
+            observed.cached_flush_setting = cluster.cached_flush_setting()
         if self.done:
             self._check_same_clusters(observed)
         self._run.record(**msgspec.to_builtins(observed))

@@ -277,6 +277,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     engine_version: str = ""
     engine_program: str = ""
     relay_ms: float | None = None
+    cached_flush_setting: str = ""
     versions: dict[str, Any] = {}
     machine: dict[str, Any] = {}
     started_at: str | None = None

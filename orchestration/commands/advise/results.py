@@ -41,7 +41,7 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.findings.waiting import doubt_about_wait
-from orchestration.findings.wording import piloted_options, request_noun, workload
+from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
@@ -177,6 +177,7 @@ class _Advisor:
         advice, engine = self._advice, self._subject.engine
         advice.settings[engine] = [*manifest.cluster.assignments]
         advice.requests[engine] = self._request
+        advice.warnings.extend(flush_warnings(manifest))
         if manifest.cluster.has_delays:
             advice.simulated.append(engine)
         if manifest.follower_names:

@@ -55,6 +55,7 @@ LIMITS = {
 
 def document(search: SearchRun, summary: SaturationSummary) -> Document:
     suggestion = suggest(search.run, summary.results)
+    flushes = map(Caution, wording.flush_warnings(search.run.manifest))
     return Document(
         name=summary.run,
         sentence=summary.headline,
@@ -65,7 +66,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
             draw=lambda: draw_rates(search, summary),
         ),
         table=_main_table(summary),
-        warnings=suggestion.after([*_warnings(summary)]),
+        warnings=suggestion.after([*flushes, *_warnings(summary)]),
         next_command=suggestion.command,
         details=[
             _rates_table(search.counted, summary),

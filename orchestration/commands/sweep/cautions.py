@@ -179,6 +179,7 @@ def _conditions(
     is_attached = wording.is_attached(run.manifest)
     if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
+    yield from map(Caution, wording.flush_warnings(manifest))
     if counts := [
         f"{sections.errors(configuration)} at {label}"
         for label, configuration in labeled(configurations)

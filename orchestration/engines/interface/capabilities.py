@@ -192,6 +192,14 @@ class RevealsItself(Protocol):
 
 
 @runtime_checkable
+class ReportsFlushes(Protocol):
+    """A cluster that knows whether a flush goes through the drive's cache."""
+
+    def cached_flush_setting(self) -> str:
+        """Return the leader's setting if it lets flushed writes stay in that cache, or else ""."""
+
+
+@runtime_checkable
 class CountsClients(Protocol):
     """A cluster that shows whether the application of ``--app`` uses it."""
 

@@ -8,6 +8,7 @@ connected, a commit waits indefinitely; if its client gives up, the write stays 
 from __future__ import annotations
 
 import json
+import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -34,6 +35,8 @@ STREAMING = """
 SELECT application_name, sync_state FROM pg_stat_replication
 WHERE state = 'streaming' AND flush_lsn IS NOT NULL
 """
+FLUSH_METHOD = "SELECT version(), current_setting('wal_sync_method')"
+WINDOWS_BUILD = re.compile(r"windows|mingw|Visual C")
 TABLE = "quorumeter.kv"
 # Half-empty pages have room for the next version of a row: then an update changes no index.
 CREATE = f"""
@@ -78,6 +81,16 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         if standbys:
             problem += " with all remaining standbys connected"
         wait_until(holds, problem)
+
+    def cached_flush_setting(self) -> str:
+        """Follows the section "Reliability" of PostgreSQL's manual."""
+        with suppress(ClusterError):  # an owner may have revoked these functions
+            ((build, method),) = self._ask(self.leader_url, FLUSH_METHOD)
+            is_cached_on_macos = "darwin" in build and method != "fsync_writethrough"
+            is_cached_on_windows = WINDOWS_BUILD.search(build) and method == "open_datasync"
+            if is_cached_on_macos or is_cached_on_windows:
+                return f"wal_sync_method = {method}"
+        return ""
 
     def create_table(self, server_urls: Iterable[str]) -> None:
         """Create the test table, with a comment that lists these servers for the load generator.
