@@ -7,6 +7,7 @@ all data, so that nothing can slip through after a connection has gone silent.
 import asyncio
 import socket
 import struct
+import sys
 import threading
 from collections.abc import Coroutine
 from contextlib import closing, suppress
@@ -17,8 +18,9 @@ from orchestration.system import silence
 from orchestration.system.network import HOST
 
 CHUNK_BYTES: Final = 64 * 1024
-# More than a local server accepts.
-MAX_CONNECTIONS: Final = 400
+# 400 is more than a local server accepts. On Windows, the event loop fails with more than 512
+# sockets, and each connection has two.
+MAX_CONNECTIONS: Final = 240 if sys.platform == "win32" else 400
 # Longer than a delayed acknowledgment. We would otherwise resend data, which is a sign of life.
 DRAIN_S: Final = 0.25
 REAP_EVERY_S: Final = 0.5

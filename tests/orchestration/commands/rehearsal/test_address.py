@@ -2,6 +2,7 @@
 
 import errno
 import os
+import select
 import socket
 import subprocess
 import sys
@@ -9,6 +10,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from orchestration.commands.rehearsal import address
 from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.system.network import HOST
 from tests.cluster.nodes import wait_until
@@ -64,6 +66,23 @@ def test_crash_closes_open_and_new_connections(network):
     network.address.lead_to(None)
     server.close()
     assert client.recv(1) == network.client().recv(1) == b""
+
+
+def test_too_many_connections_do_not_stop_the_address(network, monkeypatch):
+    """Imitates the limit of select() in python.org's build for Windows; conda's is higher."""
+    sizes, real_select = [0], select.select
+
+    def counting_select(readers, *others):
+        sizes.append(len(readers))
+        return real_select(readers, *others)
+
+    monkeypatch.setattr(select, "select", counting_select)
+    if sys.platform != "win32":  # a process may be limited to 256 open files
+        monkeypatch.setattr(address, "MAX_CONNECTIONS", 10)
+    connections = [network.connect(network.old) for _ in range(address.MAX_CONNECTIONS)]
+    assert network.client().recv(1) == b""
+    assert_connected(*connections[0])
+    assert max(sizes) <= 512
 
 
 @on_linux
