@@ -28,10 +28,10 @@ def open_folder():
         yield Path(name)
 
 
-def opened(engine, folder, followers=0):
+def opened(engine, folder):
     ack = next(iter(ENGINES[engine].acks))
     folders = {"log_dir": folder / "nodes", "data_dir": folder / "data"}
-    return open_cluster(*described(engine, followers=followers, ack=ack, **folders))
+    return open_cluster(*described(engine, followers=0, ack=ack, **folders))
 
 
 @pytest.mark.parametrize("engine", [name for name in ENGINES if ENGINES[name].program.name])
