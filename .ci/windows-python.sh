@@ -23,10 +23,14 @@ rm -rf "$folder/base/lib"
 uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version 3.12 --only-binary :all: \
     --require-hashes --target "$folder/base/Lib/site-packages" -r "$lock"
 
-# What Debian's Wine 8 lacks: three functions, and the random numbers of programs written in Rust.
+# What Debian's Wine 8 lacks: three functions, keepalive options, and the random numbers of programs written in Rust.
 rm -f "$folder/base/DLLs/_wmi.pyd"
 sed -i 's/if hasattr(_winapi, "CopyFile2"):/if False:/' "$folder/base/Lib/shutil.py"
-cat >"$folder/base/Lib/sitecustomize.py" <<'PYTHON'
+sed -i '/^from _socket import \*/i del _socket.TCP_KEEPIDLE, _socket.TCP_KEEPINTVL, _socket.TCP_KEEPCNT' \
+    "$folder/base/Lib/socket.py"
+# Not as sitecustomize, which some tests replace, nor as a .pth file, which virtual environments ignore.
+echo 'import wine_gaps' >>"$folder/base/Lib/subprocess.py"
+cat >"$folder/base/Lib/wine_gaps.py" <<'PYTHON'
 import ctypes
 import os
 
@@ -60,7 +64,7 @@ cat >"$folder/wine" <<BASH
 #!/usr/bin/env bash
 export WINEPREFIX="$folder/prefix" WINEARCH=win64 WINEDEBUG=-all LC_ALL=C.UTF-8
 export WINEDLLOVERRIDES="mscoree,mshtml,winedbg.exe,mountmgr.sys=d;ucrtbase,msvcp140,vcruntime140,vcruntime140_1=n,b"
-unset DISPLAY
+unset DISPLAY PYTHONDONTWRITEBYTECODE
 exec wine "\$@"
 BASH
 cat >"$folder/python" <<BASH

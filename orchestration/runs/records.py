@@ -166,6 +166,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     is_log_unchanged: bool = False
     machine: MachineUse = MachineUse()
     pause_ms: float | None = None
+    queued: int | None = None
     parity: Parity = Parity("error")
     node_ids: dict[str, str] = {}
     status: TrialStatus = msgspec.field(default="ok", name="stamp")

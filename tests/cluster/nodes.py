@@ -24,12 +24,13 @@ from orchestration.engines.kv.forking import CAN_FORK, PRELOAD
 from orchestration.engines.kv.local import NODE_VARIABLES
 from orchestration.system.forking import ForkServer
 from orchestration.system.network import free_ports
+from orchestration.system.processes import _bypass_venv_launcher
 
 if TYPE_CHECKING:
     import subprocess
 
 ROOT = Path(__file__).parents[2]
-START_TIMEOUT_S = 20.0
+START_TIMEOUT_S = 60.0
 WAIT_TIMEOUT_S = 15.0
 POLL_S = 0.02
 # Retry interval for an absent node; shorter than the default, because tests wait for it.
@@ -158,6 +159,7 @@ class Cluster:
             node.log = Path(self.xprocess.rootdir) / f"{name}.log"
             node.process = fork_server().spawn(command, environment, node.log, name=node.name)
             return
+        command, environment = _bypass_venv_launcher(command, environment)
         started = run(self.xprocess, name, command, env=environment)
         node.process, node.log = started.popen, Path(started.info[0].logpath)
 

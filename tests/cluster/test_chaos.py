@@ -41,7 +41,7 @@ class Kept(NamedTuple):
 
 def summary_of(out):
     """The results of the only run."""
-    return dict(json.loads((run_folder(out) / "summary.json").read_text()))
+    return dict(json.loads((run_folder(out) / "summary.json").read_text("utf-8")))
 
 
 @pytest.mark.smoke
@@ -73,8 +73,8 @@ def test_leaders_that_crash_or_are_partitioned_lose_no_acknowledged_write(tool, 
     assert "0 of" in again.stdout
     more = tool.run("chaos", "--resume", run_folder(tmp_path), "--kills", "1", "--quiet", "--json")
     assert json.loads(more.stdout)["goods"][0]["faults"] == 3, more.stderr
-    assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
-    assert "Write latency: crash" in (run_folder(tmp_path) / "report.html").read_text()
+    assert "<b>my note</b>" in (tmp_path / "index.html").read_text("utf-8")
+    assert "Write latency: crash" in (run_folder(tmp_path) / "report.html").read_text("utf-8")
     tool.assert_nothing_left()
 
 
@@ -88,8 +88,8 @@ def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
     # On a busy machine one may come too late after an acknowledgment, and does not count.
     assert (goods["faults"] + goods["idle"], goods["lost"]) == (2, 0)
     assert set(goods["outages"]) == set(faults)
-    log = (run_folder(tmp_path) / "nodes" / "k1-0" / "follower1.log").read_text()
-    log += (run_folder(tmp_path) / "nodes" / "k1-0" / "follower2.log").read_text()
+    log = (run_folder(tmp_path) / "nodes" / "k1-0" / "follower1.log").read_text("utf-8")
+    log += (run_folder(tmp_path) / "nodes" / "k1-0" / "follower2.log").read_text("utf-8")
     assert "isolated from all other nodes" in log
     assert "File too large" in log
     tool.assert_nothing_left()
@@ -127,7 +127,7 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     assert goods["lost"] > 0
     assert "lost data" in done.stderr
     run = run_folder(tmp_path)
-    assert "acknowledged but then lost" in (run / "contradiction.svg").read_text()
+    assert "acknowledged but then lost" in (run / "contradiction.svg").read_text("utf-8")
     assert not [*run.glob("*data*")]
 
 
@@ -142,7 +142,7 @@ def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
     assert (at_k1["losing"], at_k1["refused"]) == (1, 1)
     assert (at_k2["lost"], at_k2["refused"]) == (0, 0)
     assert not list(run_folder(tmp_path).glob("violated_data/*"))
-    rounds = (run_folder(tmp_path) / "rounds.jsonl").read_text().splitlines()
+    rounds = (run_folder(tmp_path) / "rounds.jsonl").read_text("utf-8").splitlines()
     # Another node is promoted only after the longest link delay.
     assert all(fault["led_ns"] - fault["began_ns"] > 500e6 for fault in map(json.loads, rounds))
 
@@ -219,7 +219,7 @@ def test_data_of_nodes_that_lost_what_they_had_promised_are_kept(tool, tmp_path)
     run = run_folder(tmp_path)
     kept = {path.name for path in (run / "violated_data" / "k1-0").iterdir()}
     assert kept == {"leader", "follower1", "follower2"}
-    assert "was saved in violated_data/k1-0" in (run / "report.html").read_text()
+    assert "was saved in violated_data/k1-0" in (run / "report.html").read_text("utf-8")
 
 
 def test_what_a_killed_run_leaves_is_cleaned_up_by_the_next_command(tool, tmp_path):
@@ -243,8 +243,10 @@ def test_interrupted_run_heals_and_reports_what_it_has(tool, tmp_path):
     with tool.started("chaos", *ENDLESS, "--faults", "crash", "--out", tmp_path) as run:
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
         log = run_folder(tmp_path) / "nodes" / "k1-0" / "leader.log"
-        wait_until(lambda: "is following" in log.read_text(), "a leader was lost, and follows", 40)
-        wait_until(lambda: log.read_text().count("is following") > 1, "and another one", 40)
+        wait_until(
+            lambda: "is following" in log.read_text("utf-8"), "a leader was lost, and follows", 40
+        )
+        wait_until(lambda: log.read_text("utf-8").count("is following") > 1, "and another one", 40)
         run.send_signal(signal.SIGINT)
         told, _ = run.communicate(timeout=60)
     assert run.returncode == 130, told
@@ -260,7 +262,9 @@ def test_partition_that_is_interrupted_counts_as_a_failover_with_data_loss(tool,
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
         logs = [*run_folder(tmp_path).glob("nodes/k0-0/follower*.log")]
         # A partition that ends before the promotion loses nothing.
-        wait_until(lambda: any("epoch 2" in log.read_text() for log in logs), "a promotion", 40)
+        wait_until(
+            lambda: any("epoch 2" in log.read_text("utf-8") for log in logs), "a promotion", 40
+        )
         run.send_signal(signal.SIGINT)
         printed, _ = run.communicate(timeout=60)
     assert run.returncode == 130, printed
@@ -281,7 +285,9 @@ def test_second_ctrl_c_leaves_out_the_last_checks(tool, tmp_path):
     with tool.started("chaos", *ENDLESS, "--faults", "crash", "--out", tmp_path) as run:
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
         log = run_folder(tmp_path) / "nodes" / "k1-0" / "leader.log"
-        wait_until(lambda: log.read_text().count("is following") > 1, "a leader was lost", 40)
+        wait_until(
+            lambda: log.read_text("utf-8").count("is following") > 1, "a leader was lost", 40
+        )
         run.send_signal(signal.SIGINT)
         assert run.stdout is not None
         while "Ctrl-C again" not in run.stdout.readline():

@@ -77,7 +77,7 @@ def test_down_forgets_no_node_that_lives(tool, spoil, words):
     """`down` reports a damaged state file, keeps it, and stops only what it can identify."""
     assert tool.run("up", "--followers", "1").returncode == 0
     state = tool.home / "state" / "cluster.json"
-    noted = state.read_text()
+    noted = state.read_text("utf-8")
     body = json.loads(noted)
     if spoil == "start_id":
         body["start_id"] = "0000"

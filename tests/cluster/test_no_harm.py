@@ -131,7 +131,7 @@ def test_drill_runs_in_the_database_that_its_refusal_suggests(servers, subscribe
     advice = re.search(r"CREATE\s+DATABASE\s+(\w+)", refusal)
     servers.query(PUBLISHER, advice[0])
     run(tool, "drill", f"{servers.url(PUBLISHER).rpartition('/')[0]}/{advice[1]}")
-    assert '"ok"' in next(tool.home.glob("out/drill/2*/history.jsonl")).read_text()
+    assert '"ok"' in next(tool.home.glob("out/drill/2*/history.jsonl")).read_text("utf-8")
     wait_for_order(servers, place_order(servers))
 
 
@@ -153,7 +153,7 @@ def test_manual_repairs_a_subscriber_that_version_0_3_0_stopped(servers, subscri
     error = re.search(r"`(logical replication target .*?)`", page)[1]
 
     def errors():
-        return sum(log.read_text().count(error) for log in servers.folder.glob("*.log"))
+        return sum(log.read_text("utf-8").count(error) for log in servers.folder.glob("*.log"))
 
     earlier = errors()
     subscribe(ALL_TABLES, options)

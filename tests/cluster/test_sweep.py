@@ -62,7 +62,9 @@ def test_a_follower_that_differs_is_named_with_its_key(tool, tmp_path):
     done = tool.run("sweep", "--k", "2", "--followers", "2", "--record-count", "3", "--rate", "40",
                     "--trials", "1", "--warmup", "0", "--duration", "500ms", "--seed", "5",
                     "--out", tmp_path, PYTHONPATH=str(tmp_path))  # fmt: skip
-    _, second = json.loads((run_folder(tmp_path) / "manifest.json").read_text())["follower_urls"]
+    _, second = json.loads((run_folder(tmp_path) / "manifest.json").read_text("utf-8"))[
+        "follower_urls"
+    ]
     assert done.returncode == 1, done.stderr
     assert done.stdout.splitlines()[-1] == (
         f"Parity: follower2 at {second} differed from the leader after the trial "
@@ -76,7 +78,7 @@ def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
                     "--warmup", "200ms", "--duration", "1s", "--seed", "5",
                     "--label", "my note", "--out", tmp_path)  # fmt: skip
     assert_told(done.returncode, tmp_path)
-    assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
+    assert "<b>my note</b>" in (tmp_path / "index.html").read_text("utf-8")
     assert "only k=0 was run" in " ".join(done.stdout.split())
     assert "Measuring 1 trial at k=0 will take" in done.stderr
     assert re.findall(r"\[.*\] .* k=\d", done.stderr) == ["[1/1] block 1 k=0"]
@@ -104,7 +106,7 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
     assert done.returncode == 0, done.stderr
     assert "(k=3) raises" in done.stdout
     run = run_folder(out)
-    summary = json.loads((run / "summary.json").read_text())
+    summary = json.loads((run / "summary.json").read_text("utf-8"))
     assert summary["verdict"] == "valid"
     assert summary["status"] == "complete"
     assert (summary["seed"], summary["followers"], summary["ack"]) == (5, 3, "memory")
@@ -126,10 +128,10 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
         "trials/block1-k3-memory/locust_stats.csv",
     ):  # fmt: skip
         assert (run / name).stat().st_size > 0, name
-    assert_no_external_reference((run / "report.html").read_text())
+    assert_no_external_reference((run / "report.html").read_text("utf-8"))
     assert (out / "latest").resolve() == run.resolve()
     assert (out / "quorum_vs_latency.png").read_bytes()[:4] == b"\x89PNG"
-    perf = json.loads((out / "perf_summary.json").read_text())
+    perf = json.loads((out / "perf_summary.json").read_text("utf-8"))
     assert [result["quorum"] for result in perf["results"]] == [1, 3]
     for result, cell in zip(perf["results"], summary["cells"], strict=True):
         assert result["avg_latency_ms"] == pytest.approx(cell["response_ms"]["mean"], rel=0.01)
@@ -160,15 +162,15 @@ def test_sweep_of_a_delay_model_is_close_to_its_own_prediction(tool, tmp_path, m
         "independent": QuorumWait(same_links(5, (0.0, 200.0)), 1),
         "fifo": QuorumWait(same_links(5, (0.0, 200.0)), 1, 1_000 / 50),
     }
-    [cell] = json.loads((run_folder(out) / "summary.json").read_text())["cells"]
+    [cell] = json.loads((run_folder(out) / "summary.json").read_text("utf-8"))["cells"]
     assert cell["theory_ms"]["mean"] == pytest.approx(waits[model].mean_ms)
     medians_ms = {name: wait.percentiles_ms([50])[0] for name, wait in waits.items()}
     measured_ms = row["response_ms"]["p50"]
     nearest = min(medians_ms, key=lambda name: abs(medians_ms[name] - measured_ms))
     assert nearest == model, (measured_ms, medians_ms)
-    manifest = json.loads((run_folder(out) / "manifest.json").read_text())
+    manifest = json.loads((run_folder(out) / "manifest.json").read_text("utf-8"))
     assert manifest["scenario"]["delay_model"] == manifest["delay_model"] == model
-    assert ("(FIFO)" in (run_folder(out) / "report.md").read_text()) == (model == "fifo")
+    assert ("(FIFO)" in (run_folder(out) / "report.md").read_text("utf-8")) == (model == "fifo")
 
 
 def test_sweep_interrupted_halfway_leaves_a_report_and_no_process(tool, tmp_path):
@@ -187,10 +189,10 @@ def test_sweep_interrupted_halfway_leaves_a_report_and_no_process(tool, tmp_path
     assert f"quorumeter sweep --resume {run_folder(out)}" in output
     tool.assert_nothing_left()
     run = run_folder(out)
-    summary = json.loads((run / "summary.json").read_text())
+    summary = json.loads((run / "summary.json").read_text("utf-8"))
     assert summary["status"] == "interrupted"
     assert 1 <= summary["trials_done"] == len(rows_of(out)) < summary["planned_trials"] == 4
-    assert "interrupted" in (run / "report.html").read_text().lower()
+    assert "interrupted" in (run / "report.html").read_text("utf-8").lower()
 
 
 def test_sweep_that_was_stopped_is_finished_by_resume(tool, tmp_path):
@@ -212,7 +214,7 @@ def test_sweep_that_was_stopped_is_finished_by_resume(tool, tmp_path):
     assert rows[: len(first)] == first
     assert sorted(row["k"] for row in rows) == [0, 1]
     assert len({row["seed"] for row in rows}) == 1
-    summary = json.loads((run_folder(out) / "summary.json").read_text())
+    summary = json.loads((run_folder(out) / "summary.json").read_text("utf-8"))
     assert (summary["status"], summary["missing"]) == ("complete", None)
     assert tool.run("sweep", "--resume", run_folder(out), "--trials", "2").returncode == 64
     tool.assert_nothing_left()
@@ -230,7 +232,9 @@ def test_sweep_whose_parent_is_killed_ends_by_itself(tool, tmp_path):
         process.kill()
         process.wait(timeout=10)
         wait_until(lambda: not tool.processes(), "all has ended", 20)
-    assert json.loads((run_folder(out) / "summary.json").read_text())["status"] == "interrupted"
+    assert (
+        json.loads((run_folder(out) / "summary.json").read_text("utf-8"))["status"] == "interrupted"
+    )
 
 
 def test_follower_killed_and_restarted_in_mid_sweep_does_not_end_it(tool, tmp_path, make_cluster):
@@ -269,7 +273,7 @@ def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
             timeline = wait_until(
                 lambda: list(out.glob("*/*/trials/block*/timeline-0.csv")), "load"
             )
-            wait_until(lambda: len(timeline[0].read_text().splitlines()) > 1, "it is warm")
+            wait_until(lambda: len(timeline[0].read_text("utf-8").splitlines()) > 1, "it is warm")
             leader.suspend()
             with pytest.raises(Exception, match="timed out"):
                 process.wait(timeout=1.0)  # a second of frozen time, while the sweep runs on
@@ -286,7 +290,7 @@ def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
     assert row["samples"] == row["offered"] == 3_000
     # Closed-loop clients would each have reported one slow write among several hundred.
     assert row["uncorrected_ms"]["p99"] < 0.5 * row["response_ms"]["p99"]
-    assert "uncorrected p99 (ms)" in (run_folder(out) / "report.html").read_text()
+    assert "uncorrected p99 (ms)" in (run_folder(out) / "report.html").read_text("utf-8")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports CPU contention")
@@ -343,7 +347,7 @@ def test_original_workload_honours_its_variables(tool, tmp_path, make_cluster):
     # And the records of the changes of k.
     assert 100 < cluster.links()["last_seq"] <= 100 + 2 * 3
     assert len(cluster.client.get(f"{cluster.leader.url}/dump").json()) == 4
-    perf = json.loads((tmp_path / "seed" / "perf_summary.json").read_text())
+    perf = json.loads((tmp_path / "seed" / "perf_summary.json").read_text("utf-8"))
     assert perf["leader_url"] == cluster.leader.url
     assert [result["quorum"] for result in perf["results"]] == [1, 3]
     assert {entry["status"] for entry in perf["parity"]} == {"match"}
@@ -385,7 +389,7 @@ def test_a_generator_that_gets_no_core_is_stamped(tool, tmp_path):
             assert row["attempt"] == 2
         output, _ = process.communicate(timeout=60)
     assert process.returncode == 2, output
-    (cell,) = json.loads((run_folder(out) / "summary.json").read_text())["cells"]
+    (cell,) = json.loads((run_folder(out) / "summary.json").read_text("utf-8"))["cells"]
     assert cell["stamp"] == "generator-bound"
     assert row["reason_code"] in {"lag_share", "send_lag"}
     assert {cell[name]["p50"] for name in ("response_ms", "service_ms")} == {None}

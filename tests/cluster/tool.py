@@ -133,7 +133,9 @@ def rows_of(out: Path) -> list[dict[str, Any]]:
     cells = list(out.glob("*/*/trials.jsonl"))
     if not cells:
         return []
-    return [json.loads(line) for line in cells[0].read_text().splitlines() if line.endswith("}")]
+    return [
+        json.loads(line) for line in cells[0].read_text("utf-8").splitlines() if line.endswith("}")
+    ]
 
 
 def assert_told(exit_code: int | None, out: Path) -> None:
@@ -142,7 +144,7 @@ def assert_told(exit_code: int | None, out: Path) -> None:
     Whether the results are valid depends on the machine's load, so only tests that run alone check
     that.
     """
-    summary = json.loads((run_folder(out) / "summary.json").read_text())
+    summary = json.loads((run_folder(out) / "summary.json").read_text("utf-8"))
     assert summary["status"] == "complete"
     assert exit_code == {"valid": 0, "unknown": 2}[summary["verdict"]]
 

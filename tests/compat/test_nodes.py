@@ -26,6 +26,7 @@ from filelock import FileLock
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import POLL_S, ROOT, http_client, plan_cluster, wait_until
 from tests.compat.mixed_nodes import HERE, led_by, wait_equal
+from tests.features import needs_disk
 
 WRITERS = 2
 THINK_S = 0.01  # between two writes of one client: nodes that start need the processor, too
@@ -54,11 +55,12 @@ def fixed_ports():
 @pytest.mark.usefixtures("fixed_ports")
 @pytest.mark.parametrize("commit", ["b25db94", "7f12491", "af77791e"])
 @pytest.mark.smoke
+@needs_disk
 def test_data_folders_of_a_whole_cluster_open(commit, xprocess, tmp_path):
     """With the settings of then: keys, versions, deletions, retries, k, and who can lead."""
     with ZipFile(HERE / commit / "data.zip") as archive:
         archive.extractall(tmp_path)
-    shown = json.loads((tmp_path / "shown.json").read_text())
+    shown = json.loads((tmp_path / "shown.json").read_text("utf-8"))
     urls = shown["urls"]
     cluster = plan_cluster(xprocess, [int(url.rpartition(":")[2]) for url in urls], 1)
     for node, url in zip(cluster.nodes.values(), urls, strict=True):

@@ -80,7 +80,7 @@ def test_the_workload_of_the_oldest_page_runs(loads):
 
 
 def test_a_listener_hears_of_each_request(loads):
-    events = [json.loads(line) for line in loads["b25db94"].heard.read_text().splitlines()]
+    events = [json.loads(line) for line in loads["b25db94"].heard.read_text("utf-8").splitlines()]
     assert len(events) == 50
     for _, *others in events:
         assert others == ["key-value store", True, 0, None, {"requests": 1}]
@@ -124,7 +124,7 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
 @pytest.mark.parametrize("version", ["b25db94", "7f12491", "af77791e"])
 def test_every_option_is_there_with_its_values(version):
     """By what `--help` of each command said."""
-    for line in (HERE / version / "options.txt").read_text().splitlines():
+    for line in (HERE / version / "options.txt").read_text("utf-8").splitlines():
         name, option, *values = line.split()
         command = cli if name == "quorumeter" else cli.commands[name]
         parameters = {word: param for param in command.params for word in param.opts} | {
@@ -138,7 +138,7 @@ def test_every_option_is_there_with_its_values(version):
 
 
 def test_every_session_of_nox_is_there():
-    defined = (HERE.parents[1] / "noxfile.py").read_text()
+    defined = (HERE.parents[1] / "noxfile.py").read_text("utf-8")
     for name in SESSIONS.split():
         assert f"def {name}(session" in defined or f'    "{name}": "' in defined, name
 

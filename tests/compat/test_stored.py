@@ -59,7 +59,7 @@ def printed(capsys, *words, code=0):
 
 def note_of(stored):
     """The note, with ports that are free here."""
-    text = (stored / "cluster.json").read_text()
+    text = (stored / "cluster.json").read_text("utf-8")
     for old, new in zip(PORTS, free_ports(len(PORTS)), strict=True):
         text = text.replace(old, str(new))
     note: dict[str, Any] = json.loads(text)
@@ -163,7 +163,7 @@ def test_a_kept_cluster_that_is_gone_is_forgotten(stored, tmp_path, monkeypatch,
 def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     """Each figure of the main k, and the result of its threshold."""
     folder = run_in(stored / "finished")
-    before = json.loads((folder / "summary.json").read_text())
+    before = json.loads((folder / "summary.json").read_text("utf-8"))
     (status,) = (threshold["status"] for threshold in before["thresholds"])
     reported = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
     assert [threshold["status"] for threshold in reported["thresholds"]] == [status]
@@ -179,7 +179,7 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
 def test_a_report_keeps_what_a_search_has_found(stored, capsys):
     """The rate that each k sustains."""
     folder = run_in(stored / "saturate")
-    before = json.loads((folder / "saturation.json").read_text())
+    before = json.loads((folder / "saturation.json").read_text("utf-8"))
     reported = printed(capsys, "report", folder)
     assert reported["sentence"].split("; ")[1:] == before["sentence"].split("; ")[1:]
     for old, new in zip(before["results"], reported["results"], strict=True):
@@ -190,7 +190,7 @@ def test_a_report_keeps_what_a_search_has_found(stored, capsys):
 @pytest.mark.parametrize("name", ["postgres", "attached", "chaos"])
 def test_a_report_keeps_what_was_measured_on_postgres(name, tmp_path, capsys):
     folder = Path(shutil.copytree(run_in(HERE / "af77791e" / name), tmp_path / name))
-    before = json.loads((folder / "summary.json").read_text())
+    before = json.loads((folder / "summary.json").read_text("utf-8"))
     run(["report", str(folder), "--json"])
     after = json.loads(capsys.readouterr().out)
     assert before.keys() <= after.keys()
@@ -208,7 +208,7 @@ def test_old_chaos_run_gets_the_forced_promotions_and_blocked_writes_that_it_mis
     folder = Path(shutil.copytree(run_in(HERE / "af77791e" / "chaos"), tmp_path / "chaos"))
     at_0, at_1 = printed(capsys, "report", folder, code=1)["goods"]
     assert (at_0["forced"], at_1["forced"], at_1["outages"]["crash"]["blocked"]) == (2, 0, 0)
-    manifest = json.loads((folder / "manifest.json").read_text())
+    manifest = json.loads((folder / "manifest.json").read_text("utf-8"))
     manifest["plan"]["followers"] = 1
     (folder / "manifest.json").write_text(json.dumps(manifest))
     assert printed(capsys, "report", folder, code=1)["goods"][1]["outages"]["crash"]["blocked"] == 1
@@ -217,7 +217,7 @@ def test_old_chaos_run_gets_the_forced_promotions_and_blocked_writes_that_it_mis
 def here_and_now(folder):
     """As if a run had been measured on this machine, with this Python."""
     path = folder / "manifest.json"
-    manifest = json.loads(path.read_text())
+    manifest = json.loads(path.read_text("utf-8"))
     for part, now in (("machine", machine()), ("versions", versions())):
         recorded = manifest[part].keys() - {"quorumeter"}
         manifest[part] |= {name: now[name] for name in recorded & now.keys()}
@@ -227,7 +227,7 @@ def here_and_now(folder):
 def test_a_chaos_run_is_resumed_with_its_plan(tmp_path, monkeypatch):
     folder = shutil.copytree(run_in(HERE / "af77791e" / "chaos"), tmp_path / "chaos" / "old")
     here_and_now(folder)
-    before = json.loads((folder / "manifest.json").read_text())
+    before = json.loads((folder / "manifest.json").read_text("utf-8"))
     started = []
     monkeypatch.setattr(chaos, "check_engine", lambda _: None)
     monkeypatch.setattr(
@@ -238,7 +238,7 @@ def test_a_chaos_run_is_resumed_with_its_plan(tmp_path, monkeypatch):
     assert [(spec.engine, spec.ack, spec.delay_ms) for spec in specs] == [
         ("postgres", "fsync", (1, 3))
     ]
-    after = json.loads((folder / "manifest.json").read_text())
+    after = json.loads((folder / "manifest.json").read_text("utf-8"))
     assert after["plan"] == before["plan"] | {"kills": 1}
     assert before.keys() <= after.keys()
 
@@ -271,7 +271,7 @@ def test_a_noise_floor_is_used(stored, capsys, *, has_runs):
     sources = {name: figure["floor_source"] for name, figure in cell["figures"].items()}
     assert sources["mean"] == "calibrated"
     assert "assumed" not in sources.values()
-    expected = json.loads((stored / "compared" / "comparison.json").read_text())
+    expected = json.loads((stored / "compared" / "comparison.json").read_text("utf-8"))
     words = {figure["verdict"] for figure in expected["cells"][0]["figures"].values()}
     assert words <= {"no change", "within noise", "unclear", "unknown"}
 

@@ -150,7 +150,11 @@ def with_figures(page):
 
 
 def printed_by(print_output):
-    with patch.dict(os.environ, COLUMNS="88"), redirect_stdout(io.StringIO()) as output:
+    with (
+        patch.dict(os.environ, COLUMNS="88"),
+        patch("rich.console.detect_legacy_windows", return_value=False),  # it has one column less
+        redirect_stdout(io.StringIO()) as output,
+    ):
         print_output()
     return "\n".join(map(str.rstrip, output.getvalue().splitlines())).strip("\n")
 

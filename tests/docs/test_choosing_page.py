@@ -33,8 +33,9 @@ def test_sql_is_what_the_runbook_tests_execute():
     assert memo.code("Failover")[0] in inline_code_of(PAGE)
 
 
-def test_table_of_faults_has_every_fault_and_engine():
-    """A cell says yes, no, or the engine that has the fault."""
+def test_table_of_faults_has_every_fault_and_engine(monkeypatch):
+    """A cell says yes, no, or the engine that has the fault on Linux."""
+    monkeypatch.setattr("psutil.RLIMIT_FSIZE", 1, raising=False)
     rows = table_after(FAILOVERS, "Faults")
     assert [row[0] for row in rows] == [f"`{fault}`" for fault in FAULTS]
     for fault, _, own, others, _ in rows:

@@ -129,7 +129,7 @@ def test_drill_without_a_database_works_as_shown(tmp_path, require_program):
             start_new_session=True,
         )
     try:
-        assert shell.wait(180) == 0, log.read_text()
+        assert shell.wait(180) == 0, log.read_text("utf-8")
         tool.assert_nothing_left()
     finally:
         with suppress(ProcessLookupError):

@@ -24,7 +24,7 @@ def test_every_relative_link_leads_somewhere(page):
 
 def test_pages_are_all_reachable_from_the_readme():
     """No page is written that nobody finds."""
-    reached, waiting = set(), [PAGES[0].parents[0] / "README.md"]
+    reached, waiting = set(), [ROOT / "README.md"]
     while waiting:
         page = waiting.pop()
         if page in reached:

@@ -13,6 +13,7 @@ from kv_app.roles.node import Node
 from kv_app.settings import Settings
 from tests.docs.pages import ROOT, table_after
 from tests.docs.texts import TEXTS
+from tests.features import needs_disk
 from tests.kv_app.support.nodes import serve
 
 FILE = ROOT / "docs" / "store" / "operations.md"
@@ -39,6 +40,7 @@ def metrics_of(role, data_dir):
     return asyncio.run(collect())
 
 
+@needs_disk
 def test_metrics_on_the_page_are_those_that_each_role_has(tmp_path):
     """None is missing, none is invented, and each is said to be where it is."""
     rows = re.findall(r"^\| `(quorumeter_\w+)` \| ([^|]+) \| ", PAGE, re.MULTILINE)
@@ -56,6 +58,7 @@ def test_metrics_on_the_page_are_those_that_each_role_has(tmp_path):
     assert shown == expected
 
 
+@needs_disk
 def test_queries_and_alerts_ask_for_metrics_that_there_are(tmp_path):
     """A name that is mistyped would never raise an alarm."""
     exported = metrics_of(Role.LEADER, tmp_path / "l") | metrics_of(Role.FOLLOWER, None)

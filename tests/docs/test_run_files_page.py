@@ -134,7 +134,8 @@ def test_exit_codes_are_all_explained():
     of_signals = [of_signal(number) for number in (signal.SIGINT, signal.SIGTERM)]
     assert shown == [*ExitCode, *of_signals]
     rows = {row[0]: row[1] for row in table_after(COMMANDS, "Exit codes")}
-    assert f"{of_signal(signal.SIGHUP)} by a closed terminal" in rows["130, 143"]
+    if hasattr(signal, "SIGHUP"):
+        assert f"{of_signal(signal.SIGHUP)} by a closed terminal" in rows["130, 143"]
 
 
 @pytest.mark.parametrize("page", example.PARTS, ids=lambda page: page.name)

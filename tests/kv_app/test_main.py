@@ -4,6 +4,8 @@ import asyncio
 import socket
 import sys
 
+import pytest
+
 from kv_app.main import listen
 from kv_app.settings import Settings
 
@@ -15,6 +17,7 @@ else:
 CLIENTS = 200
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot share a listener's queue")
 def test_many_new_clients_are_let_in_within_a_few_turns():
     """A node under load has long turns: whoever came last would wait for seconds."""
     arrived = 0

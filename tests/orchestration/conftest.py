@@ -1,5 +1,7 @@
 """Fixtures: a way to write a simulated run and read it back."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from orchestration.runs.records import read_run
@@ -14,3 +16,16 @@ def make_run(tmp_path):
         return read_run(simulated.write_run(tmp_path / "writes" / "run", rows, **manifest))
 
     return make
+
+
+@pytest.fixture
+def posix_quoting(monkeypatch):
+    """Suggested commands have the same quotes on all systems. test_shell.py tests the quoting."""
+    monkeypatch.setattr("orchestration.shell.os", SimpleNamespace(name="posix"))
+
+
+@pytest.fixture
+def as_if_installed(monkeypatch):
+    """For tests that plan a run, but start no cluster: nothing that it would need is missing."""
+    monkeypatch.setattr("orchestration.runner.lifecycle.find_programs", lambda _: [])
+    monkeypatch.setattr("orchestration.engines.kv.find_spec", lambda _: True)

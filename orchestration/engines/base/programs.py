@@ -93,8 +93,9 @@ def _candidates(wanted: Program) -> Iterator[Path]:
     for folder in (*os.get_exec_path(), sysconfig.get_path("scripts")):
         if executable := shutil.which(wanted.name, path=folder):
             yield Path(executable)
-    # The places of other systems are not absolute paths here.
-    for pattern in filter(Path.is_absolute, map(Path, wanted.places)):
+    for pattern in map(Path, wanted.places):
+        if pattern.root and not pattern.is_absolute():
+            continue  # on Windows, a place of another system
         # Sorted by number: 15 is newer than 9.
         yield from sorted(
             Path(pattern.anchor).glob(str(pattern.relative_to(pattern.anchor))),

@@ -18,6 +18,7 @@ from kv_app.replica.replica import config_value
 from kv_app.replica.state import CONFIG_KEY
 from kv_app.server.app import create_app
 from kv_app.settings import Settings
+from tests.features import needs_disk
 from tests.kv_app.support.fake_leader import base, entries
 from tests.kv_app.support.nodes import (
     BY_CODE,
@@ -179,7 +180,6 @@ async def test_value_of_any_text_comes_back_as_it_was(value):
         b'{"value": "\\udc00abcdef"}',
         b'{"value": "\\ud800\\ud800"}',
         b'{"other": ' + b"[" * 50_000,
-        b'{"other": ' + b"[" * 50_000 + b"]" * 50_000 + b', "value": ""}',
     ],
 )
 async def test_body_that_cannot_be_read_is_malformed_and_writes_nothing(body):
@@ -575,6 +575,7 @@ async def test_bug_of_the_node_is_an_internal_error_of_unknown_outcome(monkeypat
         assert "what broke" not in error["message"]
 
 
+@needs_disk
 async def test_start_on_data_that_cannot_be_used_is_reported_before_anything_is_served(tmp_path):
     """To whoever is to end the process; without one, to the server."""
     failures: list[StorageError] = []

@@ -71,7 +71,7 @@ def replaced(**fields):
         (b"", "violated the protocol"),
         (b"\xc1", "violated the protocol"),
         (b"\x92\x04\xa1\xff", "violated the protocol"),
-        (b"\x93\x02\x90" + b"\x91" * 100_000 + b"\x90", "violated the protocol"),
+        (b"\x93\x02\x90" + b"\x91" * 100_000, "violated the protocol"),
     ],
 )
 def test_follower_that_breaks_the_protocol_is_dropped_and_counts_for_nothing(

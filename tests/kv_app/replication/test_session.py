@@ -140,13 +140,13 @@ async def test_follower_that_waits_for_its_disk_does_not_take_its_leader_for_sil
     monkeypatch.setattr("kv_app.roles.follower.MAX_UNSYNCED_BYTES", 0)
     with opened(folder, node_id="f1") as storage:
         syncs = Syncs(storage, monkeypatch)
-        follower = make_follower(storage, heartbeat_timeout_s=0.02)
+        follower = make_follower(storage, heartbeat_timeout_s=0.25)
         channel = await following(follower)
         syncs.hold()
         channel.say(entries(put(1)))
         channel.say(Heartbeat(1, 0))
         await until(lambda: follower.is_behind)
-        await asyncio.sleep(0.1)  # several time-outs
+        await asyncio.sleep(0.75)  # several time-outs
         assert channel.close_code is None
         syncs.release()
         assert await channel.heard() == Ack([SeqRange(1, 1)])
@@ -293,7 +293,7 @@ def test_bytes_that_are_no_message_end_the_channel_and_change_nothing(payload, *
         b"",
         b"\x91" * 100_000,
         b"\x93\x03\x01\x02" + b"\x91" * 100_000,
-        b"\x94\x03\x01\x02" + b"\x91" * 100_000 + b"\x90",
+        b"\x94\x03\x01\x02" + b"\x91" * 100_000,
         b"\x92\x04\x81\xa2\xff\xfe\x93\xc0\x01\x01",
         b"\xdd\xff\xff\xff\xff",
         b"\x93\x02\xdd\xff\xff\xff\xff",

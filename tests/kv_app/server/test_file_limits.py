@@ -7,7 +7,9 @@ import pytest
 from kv_app.server import server
 from kv_app.server.server import MIN_CONNECTIONS, OWN_DESCRIPTORS, fit_connections
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="has no such limit")
+pytestmark = pytest.mark.skipif(
+    sys.platform == "win32", reason="Windows has no limit on open files"
+)
 UNLIMITED = -1
 
 

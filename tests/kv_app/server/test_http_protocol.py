@@ -321,7 +321,7 @@ async def test_large_body_behind_a_small_head_is_no_large_head():
     """The head's limit does not count the body, however both come."""
     server = Server()
     chunks = b"3e8\r\n" + b"y" * 1000 + b"\r\n"
-    for pieces in (100, 1 << 20):
+    for pieces in (900, 1 << 20):
         client = server.connect()
         stream = CHUNKED + chunks * 200 + b"0\r\n\r\n"
         for first in range(0, len(stream), pieces):

@@ -13,6 +13,7 @@ import pytest
 from kv_app.storage import folders
 from kv_app.storage.folders import make_private_folder
 from kv_app.storage.quarantine import quarantine
+from tests.features import needs_disk
 from tests.kv_app.support.disks import opened
 from tests.kv_app.support.fake_leader import put
 
@@ -35,6 +36,7 @@ def _usual_mask():
 
 @on_posix
 @pytest.mark.usefixtures("_usual_mask")
+@needs_disk
 def test_only_the_owner_of_a_node_may_look_into_its_data(tmp_path):
     """The files hold all values, and ``/dump`` wants a token for them."""
     data_dir = tmp_path / "nodes" / "n1"
@@ -47,6 +49,7 @@ def test_only_the_owner_of_a_node_may_look_into_its_data(tmp_path):
 
 @on_posix
 @pytest.mark.usefixtures("_usual_mask")
+@needs_disk
 def test_folder_that_was_there_stays_as_it_is_but_not_what_is_made_in_it(tmp_path):
     """A volume that is mounted, or that a group shares."""
     tmp_path.chmod(0o755)

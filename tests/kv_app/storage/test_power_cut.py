@@ -94,7 +94,7 @@ def test_engine_merges_no_files_before_its_new_log_has_a_record(folder, monkeypa
 
     def may_merge():
         newest = max((folder / "store").glob("OPTIONS-*"))
-        return "disable_auto_compactions=false" in newest.read_text()
+        return "disable_auto_compactions=false" in newest.read_text("utf-8")
 
     def watched(storage):
         assert not may_merge()

@@ -61,7 +61,7 @@ def test_name_that_is_taken_is_passed_over(tmp_path):
     for name in ("0002-before-epoch-5.jsonl", "notes.txt", "\u00b2-no-number"):
         (folder / name).write_text("kept")
     quarantine(tmp_path, "n1", 5, [put(1)])
-    assert (folder / "0002-before-epoch-5.jsonl").read_text() == "kept"
+    assert (folder / "0002-before-epoch-5.jsonl").read_text("utf-8") == "kept"
     assert (folder / "0003-before-epoch-5.jsonl").exists()
 
 

@@ -55,7 +55,9 @@ def crash(storage: Storage, folder: Path, copy: Path) -> Path:
     """Closes a database, and copies it in the state that a killed process would leave."""
     # Copying is not atomic, so no files may be created or deleted meanwhile.
     storage._database.cancel_all_background(wait=True)
-    shutil.copytree(folder, copy)
+    # Windows lets nobody else open RocksDB's lock, which is an empty file.
+    shutil.copytree(folder, copy, ignore=shutil.ignore_patterns("LOCK"))
+    (copy / "store" / "LOCK").touch()
     with contextlib.suppress(StorageError):  # the engine reports that it is shutting down
         storage.close()
     return copy

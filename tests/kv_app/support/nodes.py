@@ -13,6 +13,7 @@ from kv_app.core.membership import Role
 from kv_app.core.messages import PROTOCOL_VERSION, Base, BaseHeld, FollowerMessage, Hello, Welcome
 from kv_app.server.app import create_app
 from kv_app.settings import Settings
+from tests.features import require_disk
 from tests.kv_app.support.errors import all_store_errors
 from tests.kv_app.support.fake_leader import base
 from tests.kv_app.support.fakes import WAIT_LIMIT_S, encode, run
@@ -48,6 +49,8 @@ async def started(app: FastAPI) -> AsyncIterator[None]:
 @contextlib.asynccontextmanager
 async def serving(**options: Any) -> AsyncIterator[httpx.AsyncClient]:
     """A client of one node, which is a leader alone by default."""
+    if options.get("data_dir"):
+        require_disk()
     app = create_app(Settings(**options))
     transport = httpx.ASGITransport(app=app)
     async with (

@@ -1,7 +1,9 @@
 """Commands refuse oversized files and unwritable folders, and say what to do."""
 
+import ctypes
 import os
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -10,12 +12,11 @@ from orchestration.cli.main import run
 from orchestration.errors import ExitCode
 from orchestration.input_files import GIB
 
-pytestmark = [
-    pytest.mark.usefixtures("no_charts"),
-    pytest.mark.skipif(os.name == "nt", reason="uses sparse files, named pipes and user IDs"),
-]
+pytestmark = pytest.mark.usefixtures("no_charts")
+on_posix = pytest.mark.skipif(os.name == "nt", reason="Windows has no /dev/zero and no FIFOs")
 
 EXAMPLE = Path(__file__).parents[3] / "reports" / "example"
+FSCTL_SET_SPARSE = 0x900C4
 DEEP = "[" * 200_000
 
 
@@ -32,7 +33,27 @@ def quorumeter(tmp_path, monkeypatch, capsys):
 
 def make_huge(path):
     path.touch(mode=0o600)
-    os.truncate(path, 65 * GIB)
+    with path.open("r+b") as file:
+        if os.name == "nt":
+            make_sparse(file)
+        file.seek(65 * GIB)
+        file.write(b"\0")
+
+
+def make_sparse(file):
+    """Otherwise Windows would write all zeros to the disk."""
+    import msvcrt  # noqa: PLC0415 - only Windows has it
+
+    handle, size = ctypes.c_void_p(msvcrt.get_osfhandle(file.fileno())), ctypes.c_ulong()
+    control = ctypes.windll.kernel32.DeviceIoControl
+    if not control(handle, FSCTL_SET_SPARSE, None, 0, None, 0, ctypes.byref(size), None):
+        pytest.skip("this file system has no sparse files")
+
+
+def copy_example():
+    Path("run").mkdir()
+    for name in ("manifest.json", "trials.jsonl"):
+        shutil.copy(EXAMPLE / name, "run")
 
 
 def make_deep(path):
@@ -43,11 +64,11 @@ def make_deep(path):
     "line",
     [
         "check huge.py",
-        "check /dev/zero",
+        pytest.param("check /dev/zero", marks=on_posix),
         "compare run run --noise huge.py",
         "predict --delay huge.py",
         "sweep --scenario huge.py",
-        "sweep --scenario /dev/zero",
+        pytest.param("sweep --scenario /dev/zero", marks=on_posix),
         "sweep -f huge.py",
         "sweep --engine postgres --pgbench huge.py",
         "sweep --engine postgres --pgbench tpcb-like --init huge.py",
@@ -61,7 +82,7 @@ def make_deep(path):
 )
 def test_oversized_file_is_refused_with_its_limit(quorumeter, line):
     make_huge(Path("huge.py"))
-    Path("run").symlink_to(EXAMPLE)
+    copy_example()
     code, message = quorumeter(line)
     assert code == ExitCode.USAGE
     assert "iB, the limit for " in message
@@ -77,6 +98,7 @@ def test_deeply_nested_history_is_refused(quorumeter, start, is_closed):
     assert "nested too deeply" in message
 
 
+@on_posix
 def test_script_that_is_read_repeatedly_cannot_be_a_pipe(quorumeter):
     os.mkfifo("pipe.sql")
     code, message = quorumeter("sweep --engine postgres --pgbench pipe.sql")
@@ -94,7 +116,9 @@ RUN_FILES = [
 
 
 @pytest.mark.parametrize("name", RUN_FILES)
-@pytest.mark.parametrize("damage", [make_huge, make_deep, getattr(os, "mkfifo", None)])
+@pytest.mark.parametrize(
+    "damage", [make_huge, make_deep, pytest.param(getattr(os, "mkfifo", None), marks=on_posix)]
+)
 def test_damaged_file_of_a_run_is_named_and_runs_are_still_listed(quorumeter, name, damage):
     source = EXAMPLE / name
     folder = shutil.copytree(source.parent, Path("reports/writes/20260101T000000Z"))
@@ -118,6 +142,7 @@ def bad_home(request, monkeypatch, tmp_path):
 
 
 @pytest.mark.usefixtures("bad_home")
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows gives each user a folder for state")
 def test_without_a_home_only_commands_with_state_fail_and_name_the_variable(
     quorumeter, monkeypatch
 ):
@@ -134,7 +159,7 @@ def test_without_a_home_only_commands_with_state_fail_and_name_the_variable(
     "line", ["sweep --quick", "chaos", "advise run", "compare run run --out reports/new"]
 )
 def test_unwritable_output_folder_names_the_option(quorumeter, line):
-    Path("run").symlink_to(EXAMPLE)
+    copy_example()
     Path("reports").touch()
     code, message = quorumeter(line)
     assert code == ExitCode.IO

@@ -171,6 +171,7 @@ def test_how_a_resumed_run_speaks_can_be_chosen(chosen, tmp_path, capsys):
         (["--durable"], ["memory", "fsync"]),
     ],
 )
+@pytest.mark.usefixtures("as_if_installed")
 def test_ack_means_the_same_in_every_command(options, acks, capsys):
     """As in a scenario file: from where nodes acknowledge; --durable is short for both."""
     assert run(["sweep", "--dry-run", "--json", *options]) == 0

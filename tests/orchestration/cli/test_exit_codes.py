@@ -28,7 +28,9 @@ from tests.orchestration.report import simulated
 pytestmark = pytest.mark.usefixtures("no_charts")
 
 FULL = Path("/dev/full")
-needs_full = pytest.mark.skipif(not FULL.exists(), reason="only Linux has a device that is full")
+needs_full = pytest.mark.skipif(
+    sys.platform != "linux", reason="only Linux has a device that is full"
+)
 
 
 def raising(problem):
@@ -181,6 +183,7 @@ def test_streams_that_are_closed_change_no_exit_code(closed, monkeypatch):
             getattr(sys, name).close()
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="cmd.exe cannot close a stream")
 def test_no_file_takes_the_place_of_a_closed_stream():
     """A shell's ``>&-`` frees a number that the next file would get, and be printed into."""
     command = 'exec <&- >&- 2>&-; "$@" down'

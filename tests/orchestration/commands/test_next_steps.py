@@ -207,6 +207,7 @@ def why_open(sweep, requirement, losses=(), searches=()):
         ("closed-loop", "p50<9ms", "--trials 5"),
     ],
 )
+@pytest.mark.usefixtures("posix_quoting")
 def test_advice_has_the_whole_command(name, requirement, ending):
     (command,) = re.findall("`(.*?)`", why_open(recorded(name), requirement))
     assert command.endswith(ending)

@@ -30,12 +30,12 @@ def sweep(address, folder, **secrets):
     assert done.returncode in {0, 2}, output
     assert (folder / "out").exists(), output
     run = run_folder(folder / "out")
-    summary = json.loads((run / "summary.json").read_text())
+    summary = json.loads((run / "summary.json").read_text("utf-8"))
     assert summary["status"] == "complete", output
     assert [cell["parity"] for cell in summary["cells"]] == ["match"]
     files = [path.read_bytes() for path in folder.rglob("*") if path.is_file()]
     for secret in secrets.values():
         assert not any(secret.encode() in content for content in (output.encode(), *files))
     tool.assert_nothing_left()
-    manifest = json.loads((run / "manifest.json").read_text())
-    return output, manifest, (run / "report.html").read_text()
+    manifest = json.loads((run / "manifest.json").read_text("utf-8"))
+    return output, manifest, (run / "report.html").read_text("utf-8")

@@ -144,7 +144,7 @@ def test_users_command_sets_k_only_where_it_is_a_server_setting(theirs, tmp_path
         for k in (1, 0, 0):
             cluster.set_quorum(k)
             assert cluster.revealed().quorum == k
-    assert calls.read_text() == "01"
+    assert calls.read_text("utf-8") == "01"
     assert theirs.engine.manual.too_few in cluster.warning()
     assert cluster.revealed().quorum == 1
     theirs.set_quorum(1)  # the command has rewritten PostgreSQL's list of names
@@ -951,9 +951,9 @@ def test_killed_sweep_and_the_next_leave_all_that_is_the_owners(theirs, tmp_path
         told, _ = process.communicate(timeout=60)
     assert "did not finish its cleanup. Removed the " in told
     assert process.returncode in {0, 2}, told
-    summary = json.loads((tmp_path / "out" / "latest" / "summary.json").read_text())
+    summary = json.loads((tmp_path / "out" / "latest" / "summary.json").read_text("utf-8"))
     assert [cell["parity"] for cell in summary["cells"]] == ["match"]
-    manifest = json.loads((tmp_path / "out" / "latest" / "manifest.json").read_text())
+    manifest = json.loads((tmp_path / "out" / "latest" / "manifest.json").read_text("utf-8"))
     assert manifest["follower_names"] == ["follower1", "follower2"]
     assert seen(theirs) == before
 

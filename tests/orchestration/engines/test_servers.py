@@ -269,7 +269,7 @@ def test_strict_mode_waits_for_one_certain_standby(cluster, monkeypatch):
 @pytest.mark.engines("patroni")
 def test_other_users_cannot_configure_patroni(cluster):
     """Its settings name commands, which it would run."""
-    config = json.loads((cluster.home / "member1.yml").read_text())
+    config = json.loads((cluster.home / "member1.yml").read_text("utf-8"))
     with httpx.Client(trust_env=False) as client:
         patched = client.patch(f"http://{config['restapi']['listen']}/config", json={"ttl": 20})
         put = client.post(f"http://{config['etcd3']['hosts'][0]}/v3/kv/put", json={"key": "YQ=="})

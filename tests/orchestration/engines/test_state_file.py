@@ -86,7 +86,7 @@ def test_a_file_with_values_of_wrong_kinds_is_damaged(tmp_path, name, value):
     """A PID that addresses a process group, or a URL that is a number, is rejected."""
     state = KvStateFile(tmp_path)
     state.write(KEPT)
-    body = json.loads(state.path.read_text())
+    body = json.loads(state.path.read_text("utf-8"))
     body["nodes"][0][name] = value
     state.path.write_text(json.dumps(body))
     with pytest.raises(ClusterError, match=r"cluster\.json is damaged"):
@@ -102,7 +102,7 @@ def test_writing_follows_no_link(tmp_path):
         (tmp_path / name).symlink_to(mine)
     state = KvStateFile(tmp_path)
     state.write(KEPT)
-    assert (mine.read_text(), state.read()) == ("mine", KEPT)
+    assert (mine.read_text("utf-8"), state.read()) == ("mine", KEPT)
 
 
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no such modes")
@@ -130,7 +130,7 @@ def test_a_file_with_too_few_urls_is_damaged(tmp_path):
     """Every follower has one URL as its leader knows it."""
     state = KvStateFile(tmp_path)
     state.write(KEPT)
-    body = json.loads(state.path.read_text()) | {"known_urls": []}
+    body = json.loads(state.path.read_text("utf-8")) | {"known_urls": []}
     state.path.write_text(json.dumps(body))
     with pytest.raises(ClusterError, match="damaged"):
         state.read()

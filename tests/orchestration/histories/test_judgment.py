@@ -208,6 +208,7 @@ TEA = did("write", "tea", 0, 1, key="cart")
         ([*STALE[:2], LOST], ""),
     ],
 )
+@pytest.mark.usefixtures("posix_quoting")
 def test_command_suggests_recording_mistakes(history, note, file, capsys):
     """The hint accompanies the violation, and the suggested initial value resolves it."""
     write_history(file, history)
@@ -220,8 +221,8 @@ def test_command_suggests_recording_mistakes(history, note, file, capsys):
 
 def test_command_names_fields_that_it_ignored(file, capsys):
     """It does so on a violation, because one of them may be a misnamed field."""
-    file.write_text(file.read_text().replace('"position"', '"Key"').replace("node", "Node"))
-    lines = [{**json.loads(line), "Key": 1} for line in file.read_text().splitlines()]
+    file.write_text(file.read_text("utf-8").replace('"position"', '"Key"').replace("node", "Node"))
+    lines = [{**json.loads(line), "Key": 1} for line in file.read_text("utf-8").splitlines()]
     file.write_text("\n".join(map(json.dumps, lines)))
     assert run(["check", str(file), "--json"]) == 1
     assert json.loads(capsys.readouterr().out)["notes"] == ["these fields were ignored: Key"]
@@ -229,7 +230,7 @@ def test_command_names_fields_that_it_ignored(file, capsys):
 
 def test_command_reports_a_truncated_file(file, capsys):
     """The note is omitted in quiet mode if the history is valid."""
-    file.write_text(file.read_text() + '{"process": 1, "ki')
+    file.write_text(file.read_text("utf-8") + '{"process": 1, "ki')
     assert run(["check", "--model", "session", str(file)]) == 0
     assert capsys.readouterr().err == (
         "quorumeter: The file contains a truncated operation, which was skipped.\n"

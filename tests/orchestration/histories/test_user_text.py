@@ -86,6 +86,7 @@ def test_json_has_whole_values(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("value", ["a\x1bb", "tab\there", "it's", "\u8336", "\u202e"])
+@pytest.mark.usefixtures("posix_quoting")
 def test_suggested_initial_value_works(value, tmp_path, capsys):
     history = tmp_path / "history.jsonl"
     write_history(history, [did("read", value, 0, 1)])

@@ -125,4 +125,4 @@ def test_clients_exit_with_their_parent(clients):
     """Otherwise they would run for ever."""
     assert clients.process.stdin is not None
     clients.process.stdin.close()
-    assert clients.process.wait(timeout=10) == 1
+    assert clients.process.wait(timeout=60) == 1

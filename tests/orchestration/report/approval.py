@@ -72,6 +72,8 @@ def outputs(name: str) -> dict[str, str]:
 
 def numbers(text: str) -> tuple[list[str], list[float]]:
     """Returns the text between the numbers, and the numbers."""
+    # Matplotlib names a shape by a hash of its coordinates, whose last bits differ between systems.
+    text = re.sub(r"\b[mp][0-9a-f]{10}\b", "name", text)
     return _NUMBER.split(text), [float(number) for number in _NUMBER.findall(text)]
 
 

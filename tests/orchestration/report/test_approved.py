@@ -17,6 +17,7 @@ def test_every_run_has_approved_outputs():
 
 
 @pytest.mark.parametrize("path", sorted(approval.FOLDER.iterdir()), ids=lambda path: path.name)
+@pytest.mark.usefixtures("posix_quoting")
 def test_output_is_what_was_approved(path):
     """Text and numbers match exactly, and drawings to within half a point."""
     run = path.name.partition(".")[0]

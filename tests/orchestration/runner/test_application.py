@@ -72,7 +72,7 @@ def start(source, options, **more):
 
 
 def server():
-    return psutil.Process(int(Path("pid").read_text()))
+    return psutil.Process(int(Path("pid").read_text("utf-8")))
 
 
 def is_gone():
@@ -85,12 +85,12 @@ def test_the_application_gets_our_database_and_no_inherited_one(options, monkeyp
     for name in ("DATABASE_URL", "PGHOST"):
         monkeypatch.setenv(name, "inherited")
     with start(SERVER, options):
-        variables = json.loads(Path("variables").read_text())
+        variables = json.loads(Path("variables").read_text("utf-8"))
     assert "inherited" not in variables.values()
     assert variables["DATABASE_URL"] == f"postgresql://owner:p%40ss%2Fof-the-test@{HOST}:1/shop"
     parts = [variables[f"DATABASE_{part}"] for part in ("HOST", "PORT", "USER", "PASSWORD", "NAME")]
     assert parts == [HOST, "1", "owner", PASSWORD, "shop"]
-    assert "code 404" in Path("app.log").read_text(), "status 503 does not count as ready"
+    assert "code 404" in Path("app.log").read_text("utf-8"), "status 503 does not count as ready"
 
 
 @SERVERS
@@ -156,7 +156,7 @@ raise SystemExit(3)
 """
     with pytest.raises(ApplicationError, match="with code 3") as error, start(source, options):
         pass
-    for text in (str(error.value), Path("app.log").read_text()):
+    for text in (str(error.value), Path("app.log").read_text("utf-8")):
         assert text.rstrip().endswith(f"no table postgresql://owner:***@{HOST}:1/shop *** ***")
     assert KEPT_BYTES / 2 < Path("app.log").stat().st_size <= KEPT_BYTES
 
@@ -219,6 +219,6 @@ def test_the_advice_on_passing_a_variable_works_in_this_shell(options, monkeypat
             command = shlex.split(example)[0].replace("COMMAND", command)
     refuse_passwords(["--app", command])
     with start(SERVER, options | {"command": command, "host": f"http://{HOST}:{port}"}):
-        variables = json.loads(Path("variables").read_text())
+        variables = json.loads(Path("variables").read_text("utf-8"))
     assert variables["MY_DATABASE"] == variables["DATABASE_URL"] != "inherited"
     assert variables["DB_PASSWORD"] == options["password"]

@@ -219,7 +219,7 @@ def test_a_run_that_is_good_says_nothing_on_stderr(tmp_path, capsys):
     path = simulated.write_run(tmp_path / "writes" / "now", rows)
     assert report_run(path, COMPLETE, OutputOptions(is_quiet=True), root=tmp_path) == 0
     assert not capsys.readouterr().err
-    assert (tmp_path / "latest").resolve() == path.resolve()
+    assert (tmp_path / "latest/summary.json").read_bytes() == (path / "summary.json").read_bytes()
 
 
 def test_a_latest_of_the_users_is_left_and_reported(tmp_path, capsys):
@@ -228,7 +228,7 @@ def test_a_latest_of_the_users_is_left_and_reported(tmp_path, capsys):
     (tmp_path / "latest" / "thesis.tex").write_text("mine")
     code, _ = finished(tmp_path, OutputOptions(is_json=True))
     assert code == 99
-    assert (tmp_path / "latest" / "thesis.tex").read_text() == "mine"
+    assert (tmp_path / "latest" / "thesis.tex").read_text("utf-8") == "mine"
     assert "was left unchanged" in capsys.readouterr().err
 
 

@@ -133,11 +133,12 @@ def test_manifest_stores_the_workload_with_its_digests(resolve, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["sql.py", "schema.sql"])
+@pytest.mark.usefixtures("as_if_installed")
 def test_run_is_resumed_only_with_unchanged_files(resolve, tmp_path, name):
     scenario = resolve("sql.py", engine="postgres", init_file=Path("schema.sql"))
     run = new_run(tmp_path / "out", scenario)
     run.record(status="interrupted")
-    original = Path(name).read_text()
+    original = Path(name).read_text("utf-8")
     Path(name).write_text("# another workload")
     with pytest.raises(UsageError, match=f"{name} has changed"):
         open_run(run.folder.path)
@@ -229,7 +230,10 @@ def test_paths_of_a_scenario_file_are_relative_to_it(tmp_path):
     attached = SweepRequest.from_options({"attach_url": DATABASE, "pgbench": ("select-only",)})
     assert attached.over(in_file).custom == attached.custom
     path.write_text('[load]\nlocustfile = "a.py, more"', encoding="utf-16")
-    assert str(read_scenario(str(path)).custom.locustfile) == f"{tmp_path}/a.py,{tmp_path}/more"
+    assert (
+        str(read_scenario(str(path)).custom.locustfile)
+        == f"{tmp_path / 'a.py'},{tmp_path / 'more'}"
+    )
     path.write_text('[load]\npgbench = ["a.sql@3", "tpcb-like"]')
     assert read_scenario(str(path)).custom.pgbench == (f"{tmp_path / 'a.sql'}@3", "tpcb-like")
 
@@ -257,7 +261,7 @@ def test_options_are_split_at_spaces_and_keep_backslashes():
     [
         (r"C:\tests\My Shop (2).py", "my-shop-2"),
         ("/tests/latest.py", "custom-latest"),
-        ("/tests/....py", "custom"),
+        ("/tests/+.py", "custom"),
     ],
 )
 def test_run_is_named_after_the_file(path, name):

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import sys
 from html import escape
 from urllib.parse import unquote
 
@@ -141,7 +142,7 @@ def test_index_of_the_user_stays_and_the_list_is_printed(root, capsys):
     printed = capsys.readouterr()
     assert "[bold]new disks" in printed.out
     assert "Quorumeter did not create" in printed.err
-    assert (root / "index.html").read_text() == "My notes on quorumeter"
+    assert (root / "index.html").read_text("utf-8") == "My notes on quorumeter"
 
 
 @pytest.mark.parametrize("label", ["two\nlines", "x" * 201])
@@ -153,6 +154,8 @@ def test_label_is_one_short_line(label):
     "name", ["`a`*b*", "<b>c", "d#e?f%41", "two\nlines", "\x1b[2Jg"], ids=ascii
 )
 def test_folder_name_stays_text_and_its_link_works(root, capsys, name):
+    if sys.platform == "win32":  # it forbids these characters in names
+        name = re.sub(r"[*<>?\n\x1b]", "_", name)
     (root / "sweep").rename(root / name)
     assert run(["runs", "--out", str(root)]) == 0
     assert one_line(name) in capsys.readouterr().out

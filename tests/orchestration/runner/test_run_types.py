@@ -34,7 +34,9 @@ def test_block_that_is_added_to_a_document_is_in_all_pages(tmp_path):
 
     folder = simulated.write_run(tmp_path, simulated.sweep([0, 3]))
     replace(run_type_of(folder), document=with_stalls).write(folder)
-    shown = [(folder / name).read_text() for name in ("report.html", "report.md", "summary.md")]
+    shown = [
+        (folder / name).read_text("utf-8") for name in ("report.html", "report.md", "summary.md")
+    ]
     for text in shown:
         assert "longest stall" in text
         assert "812 ms" in text
@@ -52,7 +54,7 @@ class Toss(NamedTuple):
 
 
 TOY = RunType(
-    read=lambda folder: json.loads((folder / "tosses.json").read_text()),
+    read=lambda folder: json.loads((folder / "tosses.json").read_text("utf-8")),
     summarise=lambda tosses: Toss(tosses.count("heads")),
     document=lambda tosses, toss: Document(
         name="coin/now",
@@ -87,9 +89,9 @@ def test_run_type_that_is_registered_is_reported_like_any_other(toy, capsys):
     """Its files, pages, terminal and exit code come with its name in the list of kinds."""
     assert run(["report", str(toy)]) == 0
     assert "1 of 2 tosses were heads." in capsys.readouterr().out
-    assert "<h1>1 of 2 tosses were heads.</h1>" in (toy / "report.html").read_text()
-    assert "| tails |" in (toy / "summary.md").read_text()
-    assert json.loads((toy / "coin.json").read_text()) == [1]
+    assert "<h1>1 of 2 tosses were heads.</h1>" in (toy / "report.html").read_text("utf-8")
+    assert "| tails |" in (toy / "summary.md").read_text("utf-8")
+    assert json.loads((toy / "coin.json").read_text("utf-8")) == [1]
     (toy / "tosses.json").write_text('["tails"]')
     assert run(["report", "--json", str(toy)]) == 2
     seen = capsys.readouterr()

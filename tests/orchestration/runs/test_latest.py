@@ -1,7 +1,6 @@
 """What the root of all runs shows of the last one, and what it leaves alone."""
 
 import shutil
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -9,10 +8,8 @@ import pytest
 
 from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.runs.latest import COPIED, point_latest, publish
+from tests.features import make_link
 from tests.orchestration.report import simulated
-
-# A sweep there shows that the copy is made, in tests/platforms.
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="usual users may make no links")
 
 VOID = {"meta", "link", "img", "br", "hr"}
 
@@ -22,6 +19,11 @@ def run_dir(tmp_path):
     """Return the folder of a complete simulated run below a root."""
     folder = tmp_path / "reports" / "writes" / "now"
     return simulated.write_run(folder, simulated.sweep())
+
+
+@pytest.fixture
+def links_allowed(tmp_path_factory):
+    make_link(tmp_path_factory.mktemp("links") / "link", ".")
 
 
 def make_runs(root, *names):
@@ -42,6 +44,7 @@ def refuse_links(monkeypatch):
     monkeypatch.setattr(Path, "symlink_to", refuse)
 
 
+@pytest.mark.usefixtures("links_allowed")
 def test_latest_is_a_relative_link_that_moves(tmp_path):
     """The link works after the root is moved, and each report replaces it, also a broken one."""
     root = tmp_path / "r"
@@ -54,6 +57,7 @@ def test_latest_is_a_relative_link_that_moves(tmp_path):
     assert (tmp_path / "elsewhere" / "latest").is_dir()
 
 
+@pytest.mark.usefixtures("links_allowed")
 def test_latest_moves_where_a_link_to_a_folder_cannot_be_replaced(tmp_path, monkeypatch):
     """On Windows the second run would say that it could not become the latest."""
     replace = Path.replace
@@ -75,15 +79,16 @@ def test_latest_is_a_copy_where_links_are_refused(tmp_path, monkeypatch):
     runs = make_runs(tmp_path, "one", "two", "three", "four")
     latest = tmp_path / "latest"
     point_latest(tmp_path, runs[0])
+    has_links = latest.is_symlink()
     with monkeypatch.context() as patched:
         refuse_links(patched)
         for run in runs[1:3]:
             assert point_latest(tmp_path, run) == ""
             assert not latest.is_symlink()
-            assert (latest / "manifest.json").read_text() == run.name
+            assert (latest / "manifest.json").read_text("utf-8") == run.name
     point_latest(tmp_path, runs[3])
-    assert latest.is_symlink()
-    assert (latest / "manifest.json").read_text() == "four"
+    assert latest.is_symlink() == has_links
+    assert (latest / "manifest.json").read_text("utf-8") == "four"
     assert {path.name for path in tmp_path.iterdir()} == {"latest", "writes"}
 
 
@@ -101,10 +106,10 @@ def test_what_is_called_latest_and_was_not_made_here_stays(
     if kind == "file":
         latest.write_text("mine")
     elif kind == "link":
-        latest.symlink_to(elsewhere, target_is_directory=True)
+        make_link(latest, elsewhere)
     elif kind == "inside":
         elsewhere.rename(root / "elsewhere")
-        latest.symlink_to("elsewhere/thesis", target_is_directory=True)
+        make_link(latest, Path("elsewhere/thesis"))
     elif kind == "empty":
         latest.mkdir()
     else:
@@ -129,7 +134,7 @@ def test_file_of_the_root_that_was_not_made_here_stays(run_dir, name, kind):
     elif kind == "folder":
         (target / "thesis").mkdir(parents=True)
     else:
-        target.symlink_to(mine)
+        make_link(target, mine)
         if kind == "link":
             mine.write_text("mine")
     SWEEP.write(run_dir)
@@ -139,7 +144,7 @@ def test_file_of_the_root_that_was_not_made_here_stays(run_dir, name, kind):
     assert target.is_symlink() == ("link" in kind)
     assert target.is_dir() == (kind == "folder")
     if kind in {"file", "link"}:
-        assert target.read_text() == "mine"
+        assert target.read_text("utf-8") == "mine"
     else:
         assert not mine.exists()
 
@@ -157,6 +162,7 @@ def test_files_of_an_earlier_run_in_the_root_are_replaced(run_dir):
         assert (root / name).read_bytes() != (run_dir / name).read_bytes()
 
 
+@pytest.mark.usefixtures("links_allowed")
 def test_what_a_killed_run_left_is_not_in_the_way(tmp_path, monkeypatch):
     """In a container each run has the same pid: no name may be taken twice."""
     first, second = make_runs(tmp_path, "one", "two")

@@ -23,7 +23,7 @@ def test_truncated_last_line_is_ignored(tmp_path, kept):
     """A last line that was being written when the process ended costs only its own trial."""
     simulated.write_run(tmp_path, simulated.sweep([0, 1], trials=1, writes=5))
     path = tmp_path / "trials.jsonl"
-    whole, last = path.read_text().splitlines()
+    whole, last = path.read_text("utf-8").splitlines()
     path.write_text(f"{whole}\n{last[:kept]}")
     run = read_run(tmp_path)
     assert [row.k for row in run.rows] == [0]
@@ -34,7 +34,7 @@ def test_damage_in_the_middle_is_named(tmp_path):
     """A broken line before the last is not passed over: the error gives file and line."""
     simulated.write_run(tmp_path, simulated.sweep([0, 1], trials=1, writes=5))
     path = tmp_path / "trials.jsonl"
-    path.write_text("{broken\n" + path.read_text())
+    path.write_text("{broken\n" + path.read_text("utf-8"))
     with pytest.raises(UnreadableRunError, match=r"trials\.jsonl, line 1"):
         read_run(tmp_path)
 

@@ -22,7 +22,7 @@ def second(t_s, ok):
 def gathered(tmp_path):
     """The rows of timeline.csv by their columns."""
     gather_timelines(tmp_path)
-    header, *lines = (tmp_path / "timeline.csv").read_text().splitlines()
+    header, *lines = (tmp_path / "timeline.csv").read_text("utf-8").splitlines()
     assert header.split(",") == list(TIMELINE_COLUMNS)
     return [dict(zip(TIMELINE_COLUMNS, line.split(","), strict=True)) for line in lines]
 

@@ -50,7 +50,7 @@ def test_one_core_cannot_be_divided(monkeypatch):
 
 def test_a_system_that_cannot_pin_says_so(monkeypatch):
     """MacOS has no such call."""
-    monkeypatch.delattr(psutil.Process, "cpu_affinity")
+    monkeypatch.delattr(psutil.Process, "cpu_affinity", raising=False)
     with pytest.raises(UsageError, match="this operating system"):
         divide_cores(1)
 

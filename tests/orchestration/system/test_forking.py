@@ -56,7 +56,7 @@ def launch(tmp_path):
 
 
 def reports_in(folder):
-    return [json.loads(line) for line in (folder / "log").read_text().splitlines()]
+    return [json.loads(line) for line in (folder / "log").read_text("utf-8").splitlines()]
 
 
 def server_of(process):

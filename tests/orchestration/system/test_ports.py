@@ -22,7 +22,7 @@ def test_ports_are_free_and_differ():
 @pytest.mark.skipif(not OUTGOING.exists(), reason="the system does not tell its range")
 def test_no_outgoing_connection_takes_the_port_of_a_server_that_is_down():
     """Not even by chance: systems give these connections ports of another range."""
-    assert max(network.PORTS) < int(OUTGOING.read_text().split()[0])
+    assert max(network.PORTS) < int(OUTGOING.read_text("utf-8").split()[0])
 
 
 def test_port_exhaustion_is_reported(monkeypatch):

@@ -33,7 +33,7 @@ def test_the_pid_is_that_of_the_program_itself(tmp_path):
     tell = "import os, sys; print(os.getpid(), sys.executable)"
     child = processes.spawn([sys.executable, "-c", tell], os.environ, tmp_path / "log")
     assert child.wait(timeout=60) == 0
-    assert (tmp_path / "log").read_text().split(maxsplit=1) == [
+    assert (tmp_path / "log").read_text("utf-8").split(maxsplit=1) == [
         str(child.pid),
         f"{sys.executable}\n",
     ]
@@ -109,7 +109,7 @@ def test_a_process_exits_when_its_parent_is_killed(tmp_path, require_program, *,
     with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as parent:
         assert parent.stdout is not None
         pid, started = map(int, parent.stdout.readline().split())
-        while not (tmp_path / "log").read_text():
+        while not (tmp_path / "log").read_text("utf-8"):
             time.sleep(0.01)  # it runs by then
         parent.kill()
     mark = processes.ProcessMark(pid, started)
@@ -131,7 +131,7 @@ def test_a_process_does_not_import_from_the_users_folder(tmp_path, monkeypatch):
         [sys.executable, "-c", "import json; print(json.__name__)"], os.environ, ours / "log"
     )
     assert child.wait(timeout=10) == 0
-    assert (ours / "log").read_text() == "json\n"
+    assert (ours / "log").read_text("utf-8") == "json\n"
 
 
 def test_children_of_a_block_do_not_survive_it(tmp_path):
@@ -172,7 +172,7 @@ def test_all_that_a_process_prints_is_added_to_its_log(tmp_path):
     program = "import sys; print('out', flush=True); print(repr(sys.stdin.read()), file=sys.stderr)"
     child = processes.spawn([sys.executable, "-c", program], os.environ, log)
     assert child.wait(timeout=10) == 0
-    assert log.read_text() == "before\nout\n''\n"
+    assert log.read_text("utf-8") == "before\nout\n''\n"
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="sessions are POSIX")
@@ -205,7 +205,7 @@ def test_a_process_is_known_by_a_variable_of_its_own(tmp_path):
     mark = processes.mark(child.pid)
     process = processes.find(mark)
     assert process is not None
-    while not (tmp_path / "log").read_text():
+    while not (tmp_path / "log").read_text("utf-8"):
         time.sleep(0.01)  # it runs by then
     assert processes.has_variable(process, "NONCE", "a")
     assert not processes.has_variable(process, "NONCE", "b")
@@ -223,7 +223,7 @@ def test_a_process_that_ignores_the_stop_request_is_killed(tmp_path):
         "print('here', flush=True); time.sleep(60)"
     )
     child = processes.spawn([sys.executable, "-c", stubborn], os.environ, tmp_path / "log")
-    while not (tmp_path / "log").read_text():
+    while not (tmp_path / "log").read_text("utf-8"):
         time.sleep(0.01)
     start_s = time.monotonic()
     assert processes.stop([processes.mark(child.pid)]) == ()
@@ -239,13 +239,13 @@ def test_a_process_can_exit_gracefully(tmp_path):
         "print('here', flush=True); time.sleep(60)"
     )
     child = processes.spawn([sys.executable, "-c", polite], os.environ, tmp_path / "log")
-    while not (tmp_path / "log").read_text():
+    while not (tmp_path / "log").read_text("utf-8"):
         time.sleep(0.01)
     assert processes.stop([processes.mark(child.pid)]) == ()
     assert child.wait() == 7
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems do not tell")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
 def test_place_identifies_the_host_boot_and_pid_namespace():
     """A pid of another container or another boot is no process of ours."""
     place = processes.here()

@@ -40,7 +40,7 @@ def sleeping(start, folder, **variables):
     (folder / "sleeper.py").write_text(SLEEPER)
     locust = started(start, folder, "-f", "sleeper.py", NAME=folder.name, **variables)
     log = folder / "locust.log"
-    while not (log.exists() and log.read_text().endswith("\n")):  # it writes word by word
+    while not (log.exists() and log.read_text("utf-8").endswith("\n")):  # it writes word by word
         with pytest.raises(subprocess.TimeoutExpired):
             locust.wait(0.01)
     return locust
@@ -53,15 +53,15 @@ def test_each_is_a_process_of_its_own_with_its_log_and_exit_code(start, tmp_path
     bad = started(start, tmp_path / "bad", "--no-such-option", "-f", "-")
     assert bad.wait(30) == bad.poll() == bad.returncode != 0
     assert good.pid != bad.pid
-    assert "locust" in (tmp_path / "good" / "locust.log").read_text()
-    assert (tmp_path / "bad" / "locust.log").read_text()
+    assert "locust" in (tmp_path / "good" / "locust.log").read_text("utf-8")
+    assert (tmp_path / "bad" / "locust.log").read_text("utf-8")
 
 
 def test_it_works_in_its_folder_with_its_variables_alone(start, tmp_path):
     """Nothing of the trial before reaches the next one."""
     for name, hidden in (("first", {"HIDDEN": "token"}), ("second", {})):
         locust = sleeping(start, tmp_path / name, **hidden)
-        printed = (tmp_path / name / "locust.log").read_text().split()
+        printed = (tmp_path / name / "locust.log").read_text("utf-8").split()
         assert printed == [str(tmp_path / name), name, hidden.get("HIDDEN", "None")]
         assert locust.poll() is None
         locust.terminate()
@@ -85,4 +85,4 @@ def test_one_that_cannot_be_forked_says_why_in_its_own_log(tmp_path):
     with locust_spawner() as start, processes.no_child_left():
         locust = started(start, tmp_path / "trial", PYTHONPATH=str(tmp_path))
         assert locust.wait(30) != 0
-    assert "broken here" in (tmp_path / "trial" / "locust.log").read_text()
+    assert "broken here" in (tmp_path / "trial" / "locust.log").read_text("utf-8")

@@ -184,7 +184,7 @@ def test_locust_reads_no_settings_of_the_users_folders(tmp_path, monkeypatch):
         [sys.executable, "-c", program], locust_environment(trial), trial / "log"
     )
     assert child.wait(timeout=60) == 0
-    assert (trial / "log").read_text().splitlines()[-1] == "None None None 0"
+    assert (trial / "log").read_text("utf-8").splitlines()[-1] == "None None None 0"
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ server = socket.create_server(("127.0.0.1", 0))
 print(server.getsockname()[1], flush=True)
 sys.stdin.read()
 """
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports CPU contention")
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports waits for a core")
 
 
 @contextmanager

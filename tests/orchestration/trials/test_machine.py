@@ -192,16 +192,16 @@ def test_stolen_and_throttled_time_count_as_contention(monkeypatch):
     assert (limited.throttled, limited.leader_wait) == pytest.approx((0.35, 0.35))
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems do not tell")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
 def test_counters_match_what_the_process_measures():
     """The counters are read from where Linux has them."""
     before_ns = time.process_time_ns()
     ran_ns = machine._ran_ns(os.getpid())
     assert before_ns <= ran_ns <= time.process_time_ns()
     schedstat = Path("/proc/self/schedstat")
-    _, *before = map(int, schedstat.read_text().split())
+    _, *before = map(int, schedstat.read_text("utf-8").split())
     waited_ns, turns = machine._turns(schedstat)
-    _, *after = map(int, schedstat.read_text().split())
+    _, *after = map(int, schedstat.read_text("utf-8").split())
     assert before[0] <= waited_ns <= after[0]
     assert 0 < before[1] <= turns <= after[1]
     in_use, _, every = machine._core_times()

@@ -60,7 +60,7 @@ def test_without_counters_nothing_is_left_out(monkeypatch):
     assert wake_up_ns() == 0
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems do not tell")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
 def test_wake_up_time_is_measured_on_this_machine():
     """The counters are there, and are read as they are meant."""
     before = machine.read_turns(Path("/proc/thread-self/schedstat"))

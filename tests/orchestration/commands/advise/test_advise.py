@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 from msgspec import structs
 from rich.console import Console
 
+from orchestration import shell
 from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise.command import run
@@ -400,7 +401,8 @@ def test_run_with_too_few_faults_is_named_with_its_folder(tmp_path, capsys):
     write_run(tmp_path / "writes" / "1", sweep(range(4)))
     write_losses(tmp_path / "chaos" / "1", 3)
     run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
-    assert f"--resume {tmp_path / 'chaos' / '1'} --kills 6" in capsys.readouterr().out
+    options = shell.join(["--resume", tmp_path / "chaos" / "1", "--kills", 6])
+    assert json.dumps(options).strip('"') in json.dumps(json.loads(capsys.readouterr().out))
 
 
 @pytest.mark.usefixtures("no_charts")

@@ -57,7 +57,8 @@ def answer(tmp_path, capsys, monkeypatch):
             code = run(["advise", "--out", ".", "--json", *arguments])
         out, err = capsys.readouterr()
         memo = Memo((tmp_path / "advice" / "summary.md").read_text("utf-8"))
-        return Answer(code, json.loads(out), memo, {*re.findall(r"Skipped (\w+.\d+)", err)})
+        skipped = {"/".join(parts) for parts in re.findall(r"Skipped (\w+)[/\\](\d+)", err)}
+        return Answer(code, json.loads(out), memo, skipped)
 
     return answer
 

@@ -184,6 +184,7 @@ def test_what_a_running_cluster_cannot_suffer_is_refused(options, hint):
         ("l,f1,f2,f3", "'f3', which is not in the cluster. Its nodes are f1, f2 and l"),
     ],
 )
+@pytest.mark.usefixtures("posix_quoting")
 def test_faults_have_to_be_allowed_on_all_nodes(allowed, hint):
     """The message has what to type."""
     request = chaos_request(attach_url="http://a", allowed=allowed)
@@ -538,8 +539,10 @@ def test_clients_whose_request_was_interrupted_keep_nobody_waiting(tmp_path, mon
         history=str(tmp_path / "history.jsonl"),
     )
     clients = Clients(plan, tmp_path / "log", "")
+    timers = []
 
     def start(timer):
+        timers.append(timer)
         threading.Thread.start(timer)
         raise KeyboardInterrupt
 
@@ -548,7 +551,6 @@ def test_clients_whose_request_was_interrupted_keep_nobody_waiting(tmp_path, mon
         with pytest.raises(KeyboardInterrupt):
             clients.check_writes()
         monkeypatch.undo()
-        timers = [thread for thread in threading.enumerate() if isinstance(thread, threading.Timer)]
         assert all(thread.finished.is_set() for thread in timers)
     finally:
         clients.kill()

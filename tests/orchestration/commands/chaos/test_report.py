@@ -324,7 +324,7 @@ def test_resume_refuses_another_machine_or_other_versions(stored, part, changes,
     monkeypatch.setattr(
         command, "_run_and_report", lambda *arguments: started.append(arguments) or 0
     )
-    manifest = json.loads((stored / "manifest.json").read_text())
+    manifest = json.loads((stored / "manifest.json").read_text("utf-8"))
     manifest[part] |= changes
     (stored / "manifest.json").write_text(json.dumps(manifest))
     assert run_command(["chaos", "--resume", str(stored)]) == code

@@ -38,6 +38,7 @@ def starts(monkeypatch):
         ("--engine etcd --size 3", 2, "fsync", None),
     ],
 )
+@pytest.mark.usefixtures("as_if_installed")
 def test_options_describe_the_cluster(starts, options, followers, ack, k):
     run(["up", *options.split()])
     ((spec, context),) = starts

@@ -178,7 +178,7 @@ def test_cluster_is_recognized_through_another_address(tmp_path, capsys, reveale
     simulation.save(base, revealed={"cluster_id": "1", "member_ids": ["a", "b"]})
     simulation.save(new, revealed=revealed)
     manifest = new / "manifest.json"
-    manifest.write_text(manifest.read_text().replace("db.example", "proxy.example"))
+    manifest.write_text(manifest.read_text("utf-8").replace("db.example", "proxy.example"))
     assert run(["compare", str(base), str(new)]) == 0
     output = capsys.readouterr().out
     assert warning in output if warning else "differ in their" not in output

@@ -300,7 +300,7 @@ def test_drill_ends_at_its_limit_of_open_connections(drill, database, monkeypatc
 
 
 def test_low_limit_on_open_files_is_raised(drill):
-    resource = pytest.importorskip("resource")
+    resource = pytest.importorskip("resource", reason="Windows has no limit on open files")
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
     try:
@@ -447,7 +447,7 @@ def test_errors_are_short_and_hide_the_password(drill, database):
     database.on_login = fail
     with drill() as running:
         running.until(lambda: "failing: other errors (bad *** word" in running.output())
-    assert database.secret not in (running.run.folder / "history.jsonl").read_text()
+    assert database.secret not in (running.run.folder / "history.jsonl").read_text("utf-8")
     assert max(map(len, running.output().splitlines())) < 140
 
 

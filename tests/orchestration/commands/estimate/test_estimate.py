@@ -334,7 +334,7 @@ def test_server_gets_selects_alone(cluster, estimate):
     """By its own log."""
     code, *_ = estimate(url=f"{cluster.leader_url}?application_name=watcher")
     assert code == 0
-    log = cluster.log_of("leader").read_text()
+    log = cluster.log_of("leader").read_text("utf-8")
     statements = re.findall(
         r"^watcher\|LOG:  (?:statement|execute [^:]+):\s*(\w+)", log, re.MULTILINE
     )

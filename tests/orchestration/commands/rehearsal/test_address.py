@@ -16,7 +16,7 @@ from orchestration.system.network import HOST
 from tests.cluster.nodes import wait_until
 
 TIMEOUT_S = 30
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs IP_MINTTL")
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux can silence a connection")
 
 
 class Network:

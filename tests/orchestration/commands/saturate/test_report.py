@@ -144,7 +144,7 @@ def test_report_is_drawn_from_hostile_data(folder, stores, objective, ks):
     write_run(folder, search_goal, rows(search_goal, stores), followers=max(5, *ks), status=status)
     summary = SATURATE.write(folder).summary
     assert (folder / "throughput_vs_latency.png").read_bytes().startswith(b"\x89PNG")
-    assert summary.headline in html.unescape((folder / "report.md").read_text())
+    assert summary.headline in html.unescape((folder / "report.md").read_text("utf-8"))
 
 
 def test_run_without_one_of_its_lines_is_refused_with_a_sentence(folder):

@@ -131,14 +131,14 @@ def test_stopped_run_reports_what_it_has(folder):
     assert summary.missing == (
         f"The run was interrupted after {len(written)} trials, without a result for {ks}."
     )
-    assert "interrupted" in (folder / "report.md").read_text()
+    assert "interrupted" in (folder / "report.md").read_text("utf-8")
 
 
 def test_truncated_line_is_reported(folder):
     """A truncated row is ignored, and the run is not considered complete."""
     write_run(folder, goal(), rows(goal(), STORES))
     path = folder / "trials.jsonl"
-    path.write_text(path.read_text()[:-40])
+    path.write_text(path.read_text("utf-8")[:-40])
     summary = summarise(SearchRun(read_run(folder), goal()))
     assert "is incomplete" in (summary.missing or "")
 

@@ -17,8 +17,12 @@ def swept(tmp_path, **options):
     request = SweepRequest.from_options(short | options)
     code = sweep(request, OutputOptions(is_quiet=True, prints_report=False), fresh_seed=1)
     (folder,) = (tmp_path / "writes").iterdir()
-    lines = (folder / "trials.jsonl").read_text().splitlines()
-    return code, json.loads((folder / "manifest.json").read_text()), [*map(json.loads, lines)]
+    lines = (folder / "trials.jsonl").read_text("utf-8").splitlines()
+    return (
+        code,
+        json.loads((folder / "manifest.json").read_text("utf-8")),
+        [*map(json.loads, lines)],
+    )
 
 
 def write_by(write):

@@ -154,4 +154,6 @@ def carry_on(run, cluster, trial, done=(), repeated=()):
 
 def rows(run):
     path = run.path / "trials.jsonl"
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+    return (
+        [json.loads(line) for line in path.read_text("utf-8").splitlines()] if path.exists() else []
+    )

@@ -129,10 +129,10 @@ def test_run_on_servers_with_a_password_is_resumed(tmp_path, require_server):
     _, _, rows = swept(tmp_path, engine="postgres", quorums="0,1", followers=1)
     (folder,) = (tmp_path / "writes").iterdir()
     assert not (folder / "data").exists()
-    first, _ = (folder / "trials.jsonl").read_text().splitlines()
+    first, _ = (folder / "trials.jsonl").read_text("utf-8").splitlines()
     (folder / "trials.jsonl").write_text(f"{first}\n")
     resume(folder, OutputOptions(is_quiet=True, prints_report=False))
-    again = [*map(json.loads, (folder / "trials.jsonl").read_text().splitlines())]
+    again = [*map(json.loads, (folder / "trials.jsonl").read_text("utf-8").splitlines())]
     assert [row["k"] for row in again] == [row["k"] for row in rows]
     assert all(row["samples"] and not row["errors"] for row in again)
 

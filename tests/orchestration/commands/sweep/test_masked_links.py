@@ -105,6 +105,7 @@ def test_next_command_measures_the_same_on_idle_cores(make_run, capsys):
     assert scenario["rate_per_s"] * scenario["duration_s"] >= 1_000
 
 
+@pytest.mark.usefixtures("as_if_installed")
 def test_next_command_has_the_options_of_the_cluster(make_run, capsys):
     """Links in order, acknowledgments from disk, and separate cores are asked for again."""
     rows = stamped("saturated", 3, delay_model="fifo", rate=900.0, achieved_rate=700.0)

@@ -60,9 +60,9 @@ def test_old_run_is_compared(before, tmp_path, capsys):
 
 
 def test_resuming_it_says_how_long_the_missing_trials_will_take(before, monkeypatch, capsys):
-    lines = (before / "cells.jsonl").read_text().splitlines(keepends=True)
+    lines = (before / "cells.jsonl").read_text("utf-8").splitlines(keepends=True)
     (before / "cells.jsonl").write_text("".join(lines[:-1]))
-    manifest = json.loads((before / "manifest.json").read_text())
+    manifest = json.loads((before / "manifest.json").read_text("utf-8"))
     manifest |= {"machine": machine(), "versions": versions(), "status": "interrupted"}
     (before / "manifest.json").write_text(json.dumps(manifest))
     measure_nothing(monkeypatch)
@@ -73,9 +73,9 @@ def test_resuming_it_says_how_long_the_missing_trials_will_take(before, monkeypa
 def test_old_run_is_finished_in_its_own_file(before, monkeypatch, capsys):
     """Only what is missing is measured, and all of it can be read together."""
     rows_kept = 27
-    lines = (before / "cells.jsonl").read_text().splitlines(keepends=True)[:rows_kept]
+    lines = (before / "cells.jsonl").read_text("utf-8").splitlines(keepends=True)[:rows_kept]
     (before / "cells.jsonl").write_text("".join(lines))
-    manifest = json.loads((before / "manifest.json").read_text())
+    manifest = json.loads((before / "manifest.json").read_text("utf-8"))
     manifest |= {"machine": machine(), "versions": versions(), "status": "interrupted"}
     (before / "manifest.json").write_text(json.dumps(manifest))
     missing = measure_nothing(monkeypatch)
@@ -84,6 +84,6 @@ def test_old_run_is_finished_in_its_own_file(before, monkeypatch, capsys):
     assert len(missing) == 3
     assert [(row.block, row.k) for row in rows[rows_kept:]] == missing
     assert len({(row.block, row.k) for row in rows}) == len(rows) == 30
-    assert (before / "cells.jsonl").read_text().startswith("".join(lines))
+    assert (before / "cells.jsonl").read_text("utf-8").startswith("".join(lines))
     assert not (before / "trials.jsonl").exists()
-    assert json.loads((before / "manifest.json").read_text())["schema"] == 2
+    assert json.loads((before / "manifest.json").read_text("utf-8"))["schema"] == 2

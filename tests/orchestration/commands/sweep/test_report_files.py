@@ -96,6 +96,7 @@ def test_page_escapes_what_the_run_contains(tmp_path):
 
 
 @pytest.mark.usefixtures("no_charts")
+@pytest.mark.usefixtures("posix_quoting")
 def test_command_of_a_run_can_be_pasted_into_a_shell(tmp_path):
     """A threshold has spaces and a sign that a shell would take for its own."""
     command = ["quorumeter", "sweep", "--threshold", "p99 < 50ms", "--out", "my runs"]

@@ -1,7 +1,6 @@
 """A sweep on a fake cluster: what is written, whatever happens."""
 
 import json
-import os
 import signal
 import sys
 from dataclasses import replace
@@ -35,7 +34,7 @@ NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
 
 def manifest(run):
-    return dict(json.loads((run.path / "manifest.json").read_text()))
+    return dict(json.loads((run.path / "manifest.json").read_text("utf-8")))
 
 
 def test_a_sweep_measures_every_trial_in_the_order_of_its_plan(tmp_path):
@@ -313,7 +312,7 @@ def test_a_folder_of_the_users_is_not_taken_for_the_nodes_data(tmp_path):
     run.node_data.mkdir()
     (run.node_data / "analysis.csv").write_text("mine")
     run.remove_node_data()
-    assert (run.node_data / "analysis.csv").read_text() == "mine"
+    assert (run.node_data / "analysis.csv").read_text("utf-8") == "mine"
     other = create_run_folder(tmp_path, "writes", NOW)
     (other.make_node_data() / "leader").mkdir()
     other.remove_node_data()
@@ -363,7 +362,7 @@ def test_runs_of_the_same_second_get_folders_of_their_own(tmp_path):
 
 def test_a_command_that_is_no_text_leaves_a_manifest_that_can_be_read(tmp_path, monkeypatch):
     """A path of any bytes may be named; JSON holds text alone, and the run could not be drawn."""
-    monkeypatch.setattr(sys, "argv", ["quorumeter", "--out", os.fsdecode(b"r\xff")])
+    monkeypatch.setattr(sys, "argv", ["quorumeter", "--out", "r\udcff"])
     run = new_run(tmp_path)
     run.record()
     assert read_run(run.folder.path).manifest.command == [
@@ -403,6 +402,7 @@ POSTGRES = replace(SIZES, engine="postgres", settings={"synchronous_standbys": "
         {"cluster": POSTGRES, "acks": ("fsync", "apply")},
     ],
 )
+@pytest.mark.usefixtures("as_if_installed")
 def test_a_run_is_resumed_on_the_clusters_that_it_began_on(tmp_path, changes, is_released):
     """The URL of an existing etcd does not tell it from the built-in store."""
     scenario = replace(SCENARIO, **changes)

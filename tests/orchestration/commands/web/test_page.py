@@ -145,6 +145,7 @@ def test_row_has_no_write_of_another_setting(turns):
     assert rows.keys() >= {k for k, seconds in turns if seconds >= 5}
 
 
+@pytest.mark.usefixtures("posix_quoting")
 def test_outage_is_marked_and_has_no_response_time():
     board = PageModel(KV, Sweep(["--followers", "3"]))
     board.observe(view(1), Offered(50), 0)
@@ -275,6 +276,7 @@ def test_suggested_sweep_repeats_the_links_as_typed_and_says_how_long_it_takes()
     assert least_time == "25 minutes"
 
 
+@pytest.mark.usefixtures("posix_quoting")
 def test_suggested_sweep_keeps_the_zones_when_a_button_has_set_the_delays():
     sweep = Sweep([], ["--delay", "b=1,b=2,c=3"], "b=1:1,b=2:2,c=3:3")
     command, _ = sweep.suggest(view(1, zones="abbc"), (), Offered(50))

@@ -49,7 +49,7 @@ def docker(monkeypatch):
 
 def test_the_nodes_are_those_of_the_compose_file():
     """Services, ids, published ports and the followers' URLs agree with the module's own."""
-    services = yaml.safe_load(compose.COMPOSE_FILE.read_text())["services"]
+    services = yaml.safe_load(compose.COMPOSE_FILE.read_text("utf-8"))["services"]
     assert tuple(services) == compose.NODE_IDS
     assert tuple(service["environment"]["NODE_ID"] for service in services.values()) == tuple(
         services
@@ -100,7 +100,7 @@ def test_what_is_missing_is_reported_with_a_way_out(docker, answering, words):
 
 def test_every_node_has_the_link_delays():
     """A follower that is promoted injects what the first leader did."""
-    services = yaml.safe_load(compose.COMPOSE_FILE.read_text())["services"]
+    services = yaml.safe_load(compose.COMPOSE_FILE.read_text("utf-8"))["services"]
     for service in services.values():
         assert service["environment"]["MIN_DELAY_MS"] == "${MIN_DELAY_MS:-0}"
         assert service["environment"]["MAX_DELAY_MS"] == "${MAX_DELAY_MS:-100}"

@@ -306,7 +306,11 @@ def test_down_ends_the_processes_that_up_started(state, node):
     ("place", "words"),
     [
         (replace(HERE, host="another", boot="another"), "started on another"),
-        (replace(HERE, pids="pid:[0]"), "started in another container"),
+        pytest.param(
+            replace(HERE, pids="pid:[0]"),
+            "started in another container",
+            marks=pytest.mark.skipif(not HERE.pids, reason="only Linux has PID namespaces"),
+        ),
     ],
 )
 def test_nodes_that_may_run_elsewhere_are_not_forgotten(state, place, words):

@@ -339,7 +339,7 @@ class Shop(User):
     wait_time = constant(0.05)
 
     def on_start(self):
-        k = Path(__file__).with_name("calls").read_text().split()[-1]
+        k = Path(__file__).with_name("calls").read_text("utf-8").split()[-1]
         client = pymongo.MongoClient(os.environ["SHOP_URL"], w=1 if k == "0" else "majority")
         self.orders = client.shop.orders
 
@@ -361,9 +361,9 @@ def test_sweep_reconfigures_an_application_and_restores_it(members, fill, tmp_pa
         SHOP_URL=f"mongodb://quorumeter:{SECRET}@{members.primary}/?directConnection=true",
     )
     assert "(k=1, w=majority)" in " ".join(done.stdout.split()), done.stderr
-    summary = json.loads((run_folder(tmp_path / "out") / "summary.json").read_text())
+    summary = json.loads((run_folder(tmp_path / "out") / "summary.json").read_text("utf-8"))
     assert [(cell["k"], cell["ack"]) for cell in summary["cells"]] == [
         (0, "majority"),
         (1, "majority"),
     ]
-    assert (tmp_path / "calls").read_text().split()[-2:] == ["0", "1"]
+    assert (tmp_path / "calls").read_text("utf-8").split()[-2:] == ["0", "1"]

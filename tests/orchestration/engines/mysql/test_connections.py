@@ -378,7 +378,7 @@ def test_sweep_over_verified_tls_with_everything_in_the_option_file(mariadb, opt
     output = " ".join((done.stdout + done.stderr).split())
     assert done.returncode in {0, 2}, output  # 2 on a busy machine
     assert "verify the server's certificate and host name" in output
-    (cell,) = json.loads((out / "latest" / "summary.json").read_text())["cells"]
+    (cell,) = json.loads((out / "latest" / "summary.json").read_text("utf-8"))["cells"]
     assert cell["parity"] == "match"
     assert mariadb.cluster.written() > inserts
     assert SECRET not in output

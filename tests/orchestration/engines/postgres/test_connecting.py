@@ -366,7 +366,7 @@ def run_sweep(home, *options, **variables):
 
 
 def reads_served(servers):
-    logs = (servers.log_of(node.node_id).read_text() for node in servers.nodes)
+    logs = (servers.log_of(node.node_id).read_text("utf-8") for node in servers.nodes)
     return [log.count("SELECT value FROM quorumeter.kv WHERE") for log in logs]
 
 
@@ -387,11 +387,11 @@ def test_sweep_by_a_list_of_hosts_writes_to_the_primary_and_reads_from_standbys(
 
     primary = f"postgresql://quorumeter@127.0.0.1:{words['primary']}{login}"
     assert f"sends load to {primary}." in output
-    assert json.loads((folder / "manifest.json").read_text())["leader_url"] == primary
-    assert f"<td>{html.escape(primary)}</td>" in (folder / "report.html").read_text()
+    assert json.loads((folder / "manifest.json").read_text("utf-8"))["leader_url"] == primary
+    assert f"<td>{html.escape(primary)}</td>" in (folder / "report.html").read_text("utf-8")
     has_served = [now > then for now, then in zip(reads_served(servers), before, strict=True)]
     assert has_served == [False, True, True]
-    (row,) = map(json.loads, (folder / "trials.jsonl").read_text().splitlines()[-1:])
+    (row,) = map(json.loads, (folder / "trials.jsonl").read_text("utf-8").splitlines()[-1:])
     assert row["parity"]["status"] == "match"
     assert SECRET not in output
     files = [path for path in folder.rglob("*") if path.is_file()]
@@ -405,7 +405,7 @@ def test_local_sweep_reads_from_the_standby(engine, home, require_server, monkey
     options = ("--engine", engine, "--followers", "1", "--out", str(home / "out"))
     assert main.run(["sweep", *READS, *SHORT, *options]) in {0, 2}
     folder = run_folder(home / "out")
-    logs = {path.stem: path.read_text() for path in folder.rglob("nodes/**/*.log")}
+    logs = {path.stem: path.read_text("utf-8") for path in folder.rglob("nodes/**/*.log")}
     readers = {name for name, log in logs.items() if "SELECT value FROM quorumeter.kv WHERE" in log}
     writers = {name for name, log in logs.items() if "INSERT INTO quorumeter.kv" in log}
     assert len(readers) == len(writers) == 1

@@ -38,7 +38,7 @@ def test_command_without_an_effect_is_noticed(primary, tmp_path):
         cluster.set_quorum(1)
         with pytest.raises(ClusterError, match="No client waited"):
             cluster.check_quorum_unchanged()
-    assert calls.read_text().split() == ["0", "1", "0"]
+    assert calls.read_text("utf-8").split() == ["0", "1", "0"]
 
 
 def test_failed_restoration_prints_the_command(primary):
