@@ -5,6 +5,8 @@ loop iteration in which its bytes were read, because every further hop would add
 """
 
 import asyncio
+import contextlib
+import socket
 from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol, cast
 
@@ -468,6 +470,16 @@ class _Handshake(asyncio.Protocol):
         self._transport.close()
 
 
+def send_without_delay(transport: asyncio.BaseTransport) -> None:
+    """Turns off Nagle's algorithm, which holds a message until the previous one is acknowledged.
+
+    uvloop always does that, but asyncio's own loop, which Windows uses, only for some sockets.
+    """
+    if (opened := transport.get_extra_info("socket")) is not None:
+        with contextlib.suppress(OSError):  # it is closed already, or is a Unix socket
+            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+
 async def connect(
     url: str, headers: Sequence[tuple[str, str]], listener: Listener, *, max_bytes: int
 ) -> Channel:
@@ -487,6 +499,7 @@ async def connect(
     transport, handshake = await asyncio.get_running_loop().create_connection(
         lambda: _Handshake(url, headers, listener, max_bytes), uri.host, uri.port
     )
+    send_without_delay(transport)
     try:
         return await handshake.opened
     except asyncio.CancelledError:  # else the socket would stay open

@@ -15,6 +15,7 @@ from uvicorn.server import ServerState
 
 from kv_app.api.answers import encode_final_error, without_keep_alive
 from kv_app.errors import MalformedError, StoreError
+from kv_app.replication.channel import send_without_delay
 from kv_app.server.connections import (
     ANSWER_STALL_TIMEOUT_S,
     LINGER_S,
@@ -96,6 +97,7 @@ class NodeProtocol(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
+        send_without_delay(transport)
         self._is_guest = self._guard.admit(self, self.loop)
         self._since_s = self._guard.now_s
 
