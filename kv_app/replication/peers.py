@@ -120,7 +120,8 @@ class HttpPeers:
     async def fetch_snapshot(self, url: str, question: FetchSnapshot) -> AsyncIterator[bytes]:
         """Yields the messages of a node's snapshot."""
         buffer = bytearray()
-        async with self._answer(url, SNAPSHOT_PATH, question, self._silence_s) as response:
+        client = self._client(self._silence_s)
+        async with self._answer(client, url, SNAPSHOT_PATH, question) as response:
             async for part in response.aiter_raw():
                 buffer += part
                 while (frame := _take_frame(buffer)) is not None:
@@ -136,11 +137,15 @@ class HttpPeers:
     ) -> bytearray:
         """Returns a complete response, which has to arrive within the timeout."""
         body = bytearray()
+        # The first client needs imports, which must not count against the other node. uvloop reads
+        # the clock again only in its next iteration.
+        client = self._client(timeout_s)
+        await asyncio.sleep(0)
         try:
             async with (
                 # The client's own timeouts restart with each byte that arrives.
                 asyncio.timeout(timeout_s),
-                self._answer(url, path, question, timeout_s) as response,
+                self._answer(client, url, path, question) as response,
             ):
                 async for part in response.aiter_raw():
                     body += part
@@ -154,16 +159,17 @@ class HttpPeers:
 
     @contextlib.asynccontextmanager
     async def _answer(
-        self, url: str, path: str, question: Question | FetchSnapshot | None, timeout_s: float
+        self,
+        client: "httpx.AsyncClient",
+        url: str,
+        path: str,
+        question: Question | FetchSnapshot | None,
     ) -> AsyncIterator["httpx.Response"]:
         """Sends a question, or a GET if there is none; errors name the node."""
         import httpx  # noqa: PLC0415  0.1 s that only a node which calls others should pay
 
         try:
-            async with (
-                self._client(timeout_s) as client,
-                _request(client, url + path, question) as response,
-            ):
+            async with client, _request(client, url + path, question) as response:
                 if response.status_code != HTTPStatus.OK:
                     raise PeerStatusError(f"{url} returned HTTP {response.status_code}")
                 yield response

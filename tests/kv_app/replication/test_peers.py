@@ -1,6 +1,7 @@
 """Calls between nodes over HTTP: the real client against a real application."""
 
 import asyncio
+import time
 
 import httpx
 import pytest
@@ -130,3 +131,18 @@ async def test_question_that_cannot_be_read_is_malformed(path, body):
         error = error_of(await client.post(path, content=body, headers=headers), "malformed")
         assert "request from the other node is invalid" in error["message"]
         error_of(await client.get(path), "method_not_allowed")
+
+
+async def test_slow_import_of_the_client_is_not_the_other_nodes_silence():
+    """A node's first call imports it, and would otherwise refuse a safe promotion."""
+
+    async def respond(_request):
+        await asyncio.sleep(0.05)
+        return httpx.Response(200, stream=httpx.ByteStream(b"fine"))
+
+    class SlowToImport(PeersOver):
+        def _client(self, timeout_s):
+            time.sleep(1.1 * timeout_s)
+            return super()._client(timeout_s)
+
+    assert await SlowToImport(httpx.MockTransport(respond)).get(URL, "/", 1.0, 9) == b"fine"
