@@ -19,7 +19,7 @@ from orchestration.config.target import engines_of, known_passwords
 from orchestration.engines.interface.address import scheme_of
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.passwords import is_secret_name, mask, mask_urls
-from orchestration.system import keeper, processes
+from orchestration.system import keeper, processes, user_command
 from orchestration.system.user_command import KEPT_BYTES
 from orchestration.text import exact
 
@@ -120,7 +120,9 @@ class RunningApplication:
         output = bytes(self._output)
         if len(output) >= KEPT_BYTES:  # the first line may have been cut inside a secret
             output = output.partition(b"\n")[2]
-        return mask_urls(mask(output.decode(errors="replace"), self._secrets))
+        forms = (form for secret in self._secrets for form in user_command.encoded(secret))
+        secrets = [form.decode(errors="replace") for form in forms]
+        return mask_urls(mask(output.decode(errors="replace"), secrets))
 
 
 @contextmanager

@@ -42,9 +42,15 @@ def size_of(output: IO[bytes]) -> int:
     return os.fstat(output.fileno()).st_size
 
 
+def encoded(text: str) -> set[bytes]:
+    """The ways in which a program may print a text. Windows has two code pages besides UTF-8."""
+    code_pages = ("ansi", "oem") if sys.platform == "win32" else ()
+    return {os.fsencode(text), *(text.encode(page, "replace") for page in code_pages)}
+
+
 def end_of(output: IO[bytes], passwords: list[str]) -> bytes:
     # Latin-1 has one character for each byte, so output in any encoding stays as it is.
-    passwords = [os.fsencode(password).decode("latin-1") for password in passwords]
+    passwords = [form.decode("latin-1") for password in passwords for form in encoded(password)]
     start = output.seek(max(size_of(output) - KEPT_BYTES, 0))
     text = mask(output.read(KEPT_BYTES).decode("latin-1"), passwords).encode("latin-1")
     return text[max(map(len, passwords)) :] if start else text  # the cut may be inside a password
