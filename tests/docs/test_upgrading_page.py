@@ -6,6 +6,6 @@ from kv_app import __version__
 from tests.docs.pages import ROOT
 
 
-def test_newest_entry_is_this_version():
+def test_newest_release_is_this_version():
     page = (ROOT / "docs" / "upgrading.md").read_text(encoding="utf-8")
-    assert re.findall(r"^## (\S+)", page, re.MULTILINE)[0] == __version__
+    assert re.findall(r"^## (\d\S+)", page, re.MULTILINE)[0] == __version__
