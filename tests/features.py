@@ -1,10 +1,13 @@
 """Skips tests of features that do not exist on this system, or with this Python."""
 
+import ctypes
+import sys
 from importlib.util import find_spec
 
 import pytest
 
 ERROR_PRIVILEGE_NOT_HELD = 1314
+IS_WINE = sys.platform == "win32" and hasattr(ctypes.windll.ntdll, "wine_get_version")
 HAS_DISK = find_spec("rocksdict") is not None
 NO_DISK = "DATA_DIR needs rocksdict, which is not available for this Python"
 needs_disk = pytest.mark.skipif(not HAS_DISK, reason=NO_DISK)

@@ -106,3 +106,19 @@ def require_program():
 def require_root():
     if not hasattr(os, "geteuid") or os.geteuid() != 0:
         pytest.skip("needs root")
+
+
+@pytest.fixture(autouse=True)
+def _no_servers_in_the_default_suite(request, tmp_path_factory):
+    """Hides the installed servers, so that a test which needs one fails on every machine."""
+    from orchestration.engines.base import programs  # noqa: PLC0415 - as above
+
+    installed, temporary = programs._candidates, tmp_path_factory.getbasetemp()
+
+    def made_by_tests(wanted):
+        return (path for path in installed(wanted) if path.is_relative_to(temporary))
+
+    with pytest.MonkeyPatch.context() as patch:
+        if "default" in request.config.getoption("suite"):
+            patch.setattr(programs, "_candidates", made_by_tests)
+        yield

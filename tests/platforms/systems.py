@@ -44,14 +44,14 @@ class Native:
     def path(self, path):
         return str(path)
 
-    def run(self, *command, state):
-        """Returns the output of a program, which must succeed."""
+    def run(self, *command, state, exit_codes=(0,)):
+        """Returns the output of a program, which must exit with one of these codes."""
         variables = {"QUORUMETER_STATE_DIR": str(state), MARK: self._tool.mark}
         with tempfile.TemporaryFile() as file:  # a background process could keep a pipe open
             exit_code = run_into(file, command, state, variables)
             file.seek(0)
             output = file.read().decode(errors="replace")
-        assert exit_code == 0, output
+        assert exit_code in exit_codes, output
         return output
 
     @contextmanager
@@ -84,8 +84,8 @@ class Wine:
     def path(self, path):
         return "Z:" + str(path).replace("/", "\\")
 
-    def run(self, *command, state, **variables):
-        """Returns the output of a program, which must succeed.
+    def run(self, *command, state, exit_codes=(0,), **variables):
+        """Returns the output of a program, which must exit with one of these codes.
 
         The pipe is not read to its end, because background processes keep it open.
         """
@@ -98,7 +98,7 @@ class Wine:
         finally:
             os.close(reader)
             os.close(writer)
-        assert exit_code == 0, output
+        assert exit_code in exit_codes, output
         return output
 
     @contextmanager

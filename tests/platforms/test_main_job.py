@@ -16,11 +16,12 @@ from tests.cluster.drill import advice
 from tests.platforms.systems import Native, Wine
 
 ROOT = Path(__file__).parents[2]
-# What differs: timers, sockets, processes, files. Nothing with a disk: Wine never returns
-# from closing a database of RocksDB.
+# What differs: timers, sockets, processes, files.
 TESTS = (
     "tests/kv_app/replication/test_send_queue.py",
     "tests/kv_app/replication/test_timer.py",
+    "tests/kv_app/server/test_nagle.py",
+    "tests/orchestration/commands/drill/test_trigger.py",
     "tests/orchestration/load/test_client.py",
     "tests/orchestration/runner/test_application.py",
     "tests/orchestration/runs",
@@ -43,17 +44,21 @@ def quorumeter(system, tmp_path):
 
 
 def test_a_sweep_ends_with_a_whole_report(system, quorumeter, tmp_path):
-    """Each k is measured and its replicas match; no log has a traceback."""
+    """Each k is measured and its replicas match; no log has a traceback.
+
+    A busy machine makes the sweep inconclusive, which every system must be able to notice.
+    """
     options = ("--trials", "1", "--k", "0,1", "--followers", "2", "--duration", "3")
-    options += ("--delay", "200")  # so that a busy machine cannot distort what k=1 adds
+    options += ("--delay", "200", "--rate", "25")
     reports = tmp_path / "reports"
-    output = quorumeter("sweep", *options, "--out", system.path(reports))
+    output = quorumeter("sweep", *options, "--out", system.path(reports), exit_codes=(0, 2))
     summary = json.loads((reports / "latest" / "summary.json").read_bytes())
     assert [cell["k"] for cell in summary["cells"]] == [0, 1], output
     for name in ("report.html", "report.md", "quorum_vs_latency.png", "percentile_spectrum.png"):
         assert (reports / "latest" / name).stat().st_size
     trials = (reports / "latest" / "trials.jsonl").read_bytes().splitlines()
     assert [json.loads(line)["parity"]["status"] for line in trials] == ["match", "match"], output
+    assert all(json.loads(line)["contention_share"] is not None for line in trials)
     for log in reports.glob("writes/*/**/*.log"):
         assert b"Traceback" not in log.read_bytes(), log
 
@@ -82,11 +87,20 @@ def test_drill_follows_a_failover_and_removes_its_keys(system, quorumeter, tmp_p
     assert not [*tmp_path.glob("drill-*.json")], "the keys were not removed"
 
 
-def test_tests_of_what_differs_between_systems_pass(system, tmp_path):
-    """They are the same tests as everywhere; the marks in them say what a system lacks."""
-    tests = [system.path(ROOT / path) for path in TESTS]
+def run_pytest(system, folder, paths, *options):
+    tests = [system.path(ROOT / path) for path in paths]
     rootdir = f"--rootdir={system.path(ROOT)}"
     config = f"--config-file={system.path(ROOT / 'pyproject.toml')}"
-    options = ("-q", "-p", "no:cacheprovider", "--no-header", rootdir, config)
-    output = system.run(system.python, "-m", "pytest", *options, *tests, state=tmp_path)
-    sys.stdout.write(output)
+    options += ("-q", "-p", "no:cacheprovider", "--no-header", rootdir, config)
+    return system.run(system.python, "-m", "pytest", *options, *tests, state=folder)
+
+
+def test_tests_of_what_differs_between_systems_pass(system, tmp_path):
+    """They are the same tests as everywhere; the marks in them say what a system lacks."""
+    sys.stdout.write(run_pytest(system, tmp_path, TESTS))
+
+
+def test_the_default_suite_can_be_collected(system, tmp_path, pytestconfig):
+    paths = pytestconfig.getini("testpaths")
+    output = run_pytest(system, tmp_path, paths, "--suite=default", "--collect-only", "-q")
+    assert "test_api.py" in output

@@ -113,7 +113,7 @@ class MongoDriver(Driver):
         return Committed(None, None)
 
     def connection_limit(self) -> int:
-        return self._client.options.pool_options.max_pool_size or 0
+        return int(self._client.options.pool_options.max_pool_size or 0)
 
     def followers(self) -> list[str]:
         """The members that serve reads; one behind a relay has its own address in a tag."""

@@ -34,13 +34,12 @@ class History:
     """What was done, and what was answered.
 
     Attributes:
-        expected: The value of each key as the acknowledged writes leave it, with its position.
+        expected: The value of each key as the leader's writes leave it, with its position.
         acknowledged: The position of each acknowledged idempotency key.
     """
 
     expected: dict[str, tuple[int, str | None]] = field(default_factory=dict)
     acknowledged: dict[str, int] = field(default_factory=dict)
-    unknown: set[str] = field(default_factory=set)
 
     def note(self, seq, changes):
         for key, value in changes.items():
@@ -79,7 +78,7 @@ class Chaos:
             record = self.cluster.leader.writes.append(*arguments)
             await self.cluster.leader.writes.wait_committed(record)
         except OutcomeUnknownError:
-            self.history.unknown.add(name)
+            self.history.note(record.entry.seq, changes)  # the leader keeps it, and never fails
         except (NotAttemptedError, TooManyInFlightError):
             pass
         else:
@@ -193,10 +192,8 @@ async def test_what_was_acknowledged_is_on_every_replica_whatever_happened_to_th
 def check_replica(node, cluster, history):
     """Holds a follower to every acknowledged write: its value, and its idempotency key."""
     assert node.follower.replica.held.contiguous == cluster.leader.log.last_seq
-    for key, (seq, value) in history.expected.items():
+    for key, (_, value) in history.expected.items():
         version = node.follower.replica.state.read(key)
-        if version is not None and version.seq > seq:
-            continue  # one whose outcome was unknown did commit after it
         assert (version.value if version else None) == value, (node.name, key)
     for name, seq in history.acknowledged.items():
         remembered = node.follower.replica.idempotency.find(name)

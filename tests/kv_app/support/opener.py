@@ -6,6 +6,7 @@ a node would recover.
 
 from __future__ import annotations
 
+import gc
 import json
 import sys
 from pathlib import Path
@@ -34,5 +35,8 @@ def open_one(folder: Path) -> dict[str, object]:
 
 
 if __name__ == "__main__":
+    gc.freeze()
     for line in sys.stdin:
-        print(json.dumps(open_one(Path(line.strip()))), flush=True)  # noqa: T201  its answer
+        answer = open_one(Path(line.strip()))
+        gc.collect()  # closes a refused database, which Windows could otherwise not delete
+        print(json.dumps(answer), flush=True)  # noqa: T201  its answer

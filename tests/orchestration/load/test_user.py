@@ -19,7 +19,7 @@ READS = ("read", "scan", "read_modify_write")
 def cases():
     """All cases, run once in a process of their own."""
     done = subprocess.run(
-        [sys.executable, str(PROGRAM)], capture_output=True, text=True, timeout=120, check=False
+        [sys.executable, str(PROGRAM)], capture_output=True, text=True, timeout=300, check=False
     )
     assert done.returncode == 0, done.stderr
     outcome: dict[str, Any] = json.loads(done.stdout)

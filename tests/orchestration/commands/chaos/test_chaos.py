@@ -472,6 +472,7 @@ def test_chart_of_faults_ends_with_its_data():
 
 
 @pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.usefixtures("as_if_installed")
 def test_plan_of_a_run_survives_its_manifest(tmp_path, is_released):
     """`--resume` continues with it. Released versions did not store ``clusters``."""
     links = parse_links("a=1:2,b=3:4", "--delay")

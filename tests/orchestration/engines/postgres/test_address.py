@@ -8,9 +8,12 @@ from orchestration.config.target import parse_target
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.address import server_urls
 from orchestration.errors import UsageError
+from tests.features import IS_WINE
 from tests.orchestration.clusters import described
 
-pytest.importorskip("psycopg")
+needs_files_in_libpq = pytest.mark.skipif(
+    IS_WINE, reason="Wine lacks a function with which libpq opens files"
+)
 
 SECRET = "hush4711"
 
@@ -86,6 +89,7 @@ def test_unusable_address_is_refused_and_not_repeated(address, reason):
     assert "db1" not in str(refused.value)
 
 
+@needs_files_in_libpq
 def test_service_is_stored_with_its_hosts_but_not_its_password(service_file):
     service_file.write_text(
         f"[shop]\nhost=127.0.0.1,127.0.0.1\nport=1,2\nuser=app\npassword={SECRET}\nsslmode=require\n"
@@ -95,6 +99,7 @@ def test_service_is_stored_with_its_hosts_but_not_its_password(service_file):
     assert server_urls(url) == [url.replace(",127.0.0.1:2", ""), url.replace("127.0.0.1:1,", "")]
 
 
+@needs_files_in_libpq
 def test_broken_service_file_is_not_quoted(service_file):
     service_file.write_text(f"[shop]\npassword {SECRET}\n")
     with pytest.raises(UsageError, match="line 2") as refused:
