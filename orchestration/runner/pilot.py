@@ -21,7 +21,7 @@ from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
 from orchestration.system.machine import machine
 from orchestration.text import exact, series
-from orchestration.trials.audit import FOREIGN_SHARE, contention_limit, generator_share
+from orchestration.trials.audit import FOREIGN_SHARE, contention_strain, generator_share
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -144,7 +144,7 @@ def _own_strain(row: TrialRow) -> float:
         return math.inf
     if row.status == "invalid":
         return 0.0  # such as replicas that differ: the sweep will report it
-    strain = (row.contention_share or 0.0) / contention_limit(row)
+    strain = contention_strain(row, row.contention_share or 0.0)
     if row.machine.busy is not None and row.machine.busy < IDLE_SHARE:
         return strain
     strain = max(strain, generator_share([row], "p50") / FOREIGN_SHARE)

@@ -191,11 +191,14 @@ def core_wait_share(evidence: Evidence) -> float | None:
     return min(at_nodes * waited / has_work, turns_ms / service_ms)
 
 
-def contention_limit(trial: Evidence | TrialRow) -> float:
-    """The largest `core_wait_share` of a valid trial."""
-    if (trial.machine.crowded or 0.0) > FOREIGN_SHARE and trial.service_ms.mean:
-        return min(FOREIGN_SHARE, LONGEST_ESTIMATED_WAIT_MS / trial.service_ms.mean)
-    return FOREIGN_SHARE
+def contention_strain(trial: Evidence | TrialRow, share: float) -> float:
+    """How near a trial with this `core_wait_share` is to its limits; it is valid up to 1.
+
+    The absolute limit applies only if the cores were crowded. Otherwise the time may be a disk's.
+    """
+    crowding = (trial.machine.crowded or 0.0) / FOREIGN_SHARE
+    waiting = share * (trial.service_ms.mean or 0.0) / LONGEST_ESTIMATED_WAIT_MS
+    return max(share / FOREIGN_SHARE, min(crowding, waiting))
 
 
 def _turns_wait_ms(
@@ -335,7 +338,7 @@ def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 def _find_machine(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     share = core_wait_share(evidence)
-    if share is None or share <= contention_limit(evidence):
+    if share is None or contention_strain(evidence, share) <= 1:
         return None
     return "machine-bound", Reason(_contention_code(evidence.machine), {"share": share})
 
