@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import contextlib
+import getpass
 import json
 import secrets
 import sys
@@ -48,7 +49,8 @@ def promote(cluster, node, **body):
 @pytest.fixture
 def fixed_ports():
     """The ports that are in stored data: one session at a time has them."""
-    with FileLock(Path(tempfile.gettempdir()) / "quorumeter-fixed-ports.lock", timeout=120):
+    name = f"quorumeter-fixed-ports-{getpass.getuser()}.lock"  # another user's is not writable
+    with FileLock(Path(tempfile.gettempdir()) / name, timeout=120):
         yield
 
 

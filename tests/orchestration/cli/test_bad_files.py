@@ -95,7 +95,10 @@ def test_deeply_nested_history_is_refused(quorumeter, start, is_closed):
     Path("deep").write_text(f"{start}{DEEP}{end}}}")
     code, message = quorumeter("check deep")
     assert code == ExitCode.USAGE
-    assert "nested too deeply" in message
+    assert "Cannot read deep" in message
+    # Later versions recurse as far as the stack allows, and may then find the syntax error.
+    if sys.version_info < (3, 14):
+        assert "nested too deeply" in message
 
 
 @on_posix
