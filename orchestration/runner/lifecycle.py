@@ -196,7 +196,7 @@ def _check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:
             lacks is unknown, not different.
     """
     current = {**machine(), **versions()}
-    comparable = sorted((current.keys() & recorded.keys()) - {"quorumeter"})
+    comparable = sorted((current.keys() & recorded.keys()) - {"quorumeter", "hdrhistogram"})
     if changed := [name for name in comparable if recorded[name] != current[name]]:
         raise UsageError(
             f"{path} cannot be resumed because it was measured on another machine or with other "

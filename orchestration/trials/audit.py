@@ -293,7 +293,8 @@ def _find_connections(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if evidence.needed_connections < NEEDED_CONNECTIONS_SHARE * connections:
         return None
     values = {"queued": queued, "completed": completed, "connections": connections}
-    return "generator-bound", Reason(Code.CONNECTION_LIMIT, values)
+    cause = {"cause": "clients"} if evidence.is_pgbench else {}
+    return "generator-bound", Reason(Code.CONNECTION_LIMIT, {**values, **cause})
 
 
 def _is_loop_blocked(evidence: Evidence) -> bool:
@@ -345,7 +346,7 @@ def _find_machine(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 def _contention_code(machine: MachineUse) -> Code:
     """Return what mainly kept the nodes from running."""
-    waited = max(machine.leader_wait or 0.0, machine.followers_wait or 0.0)
+    waited = max(machine.leader_wait or 0.0, machine.followers_wait or 0.0, machine.crowded or 0.0)
     if 2 * (machine.throttled or 0.0) > waited:
         return Code.CPU_THROTTLED
     if 2 * (machine.stolen or 0.0) > waited:

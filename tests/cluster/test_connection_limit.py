@@ -15,14 +15,30 @@ CLIENTS = {
 }
 
 
+@pytest.fixture
+def sweep(require_server, tool, tmp_path):
+    def sweep(engine, rate, workload):
+        require_server(engine)
+        done = tool.run("sweep", "--engine", engine, "--followers", "1", "--k", "1",
+                        "--delay", "1000", "--rate", rate, "--trials", "1", "--warmup", "0",
+                        "--duration", "3s", *workload, "--out", tmp_path)  # fmt: skip
+        (row,) = rows_of(tmp_path)
+        return row, " ".join(done.stdout.split()), done.returncode
+
+    return sweep
+
+
 @pytest.mark.parametrize("client", CLIENTS)
-def test_slow_link_that_exhausts_the_connections_is_marked(client, require_server, tool, tmp_path):
-    engine, rate, workload = CLIENTS[client]
-    require_server(engine)
-    done = tool.run("sweep", "--engine", engine, "--followers", "1", "--k", "1", "--delay", "1000",
-                    "--rate", rate, "--trials", "1", "--warmup", "0", "--duration", "3s",
-                    *workload, "--out", tmp_path)  # fmt: skip
-    (row,) = rows_of(tmp_path)
+def test_slow_link_that_exhausts_the_connections_is_marked(client, sweep):
+    row, output, exit_code = sweep(*CLIENTS[client])
     assert (row["stamp"], row["reason_code"]) == ("generator-bound", "connection_limit")
-    assert "waited in the load generator" in " ".join(done.stdout.split())
-    assert done.returncode == 2
+    assert "waited in the load generator" in output
+    assert ("Add --client" in output) == (client == "pgbench")
+    assert exit_code == 2
+
+
+def test_more_clients_end_the_wait_in_pgbench(sweep):
+    engine, rate, workload = CLIENTS["pgbench"]
+    row, _, _ = sweep(engine, rate, (*workload, "--pgbench-options", "--client 100"))
+    assert row["samples"] > 0
+    assert row["queued"] == 0

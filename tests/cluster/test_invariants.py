@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,9 @@ from tests.cluster.nodes import WAIT_TIMEOUT_S, http_client, wait_until
 
 SEED = 7  # shared_cluster's DELAY_SEED
 
+# Outside Linux, a link may deliver this much too early.
+EARLY_MS = 0 if sys.platform == "linux" else 1
+
 
 @pytest.mark.parametrize("k", [1, 2, 3, 4, 5])
 @pytest.mark.smoke
@@ -26,9 +30,9 @@ def test_write_with_delays_waits_for_its_kth_smallest_draw(cluster, k):
     model = DelayModel(LinkDelay.of([0, 60]), SEED)
 
     def timed(index):
-        start_ns = time.monotonic_ns()
+        start_ns = time.perf_counter_ns()
         answer = cluster.put(f"i2-{index % 7}", str(index))
-        return (time.monotonic_ns() - start_ns) / 1e6, answer.json()
+        return (time.perf_counter_ns() - start_ns) / 1e6, answer.json()
 
     with ThreadPoolExecutor(8) as pool:
         for took_ms, body in pool.map(timed, range(60)):
@@ -36,7 +40,7 @@ def test_write_with_delays_waits_for_its_kth_smallest_draw(cluster, k):
                 model.draw_ns(node.name, body["epoch"], body["seq"]) / 1e6
                 for node in cluster.followers
             )
-            assert took_ms >= draws[k - 1]
+            assert took_ms >= draws[k - 1] - EARLY_MS
 
 
 def test_fifo_link_never_lets_an_entry_overtake(make_cluster):

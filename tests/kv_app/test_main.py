@@ -14,7 +14,7 @@ if sys.platform == "win32":
 else:
     from uvloop import new_event_loop
 
-CLIENTS = 200
+CLIENTS = 80  # macOS queues at most 128 connections, and allows 256 open files
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot share a listener's queue")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections import deque
+from collections import Counter, deque
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -35,6 +35,7 @@ class GreenletClient(Client):
         super().__init__()
         self._driver, self._token = driver, token
         self._followers: dict[str, Driver] = {}  # those that serve reads, by their target
+        self._in_flight_at = Counter[str | None]()  # by follower, or None for the leader
         self._workers: list[Greenlet] = []
         self._unfinished: set[Exchange] = set()
         # The worker that became idle last gets the next request: its stack may still be in caches.
@@ -63,8 +64,6 @@ class GreenletClient(Client):
     def send(self, exchange: Exchange) -> None:
         self.in_flight += 1
         self._unfinished.add(exchange)
-        if 0 < (limit := self._driver.connection_limit()) < self.in_flight:
-            exchange.queued_behind = limit
         self._hand_over(partial(self._carry_out_all, exchange))
         exchange.start_ns = now_ns()
         self._others.run()
@@ -92,15 +91,22 @@ class GreenletClient(Client):
     def _carry_out_all(self, exchange: Exchange) -> None:
         operation = exchange.begin()
         while operation is not None:
-            operation = exchange.advance(self._carry_out(operation))
+            operation = exchange.advance(self._carry_out(exchange, operation))
         self._unfinished.remove(exchange)
         self._end(exchange, now_ns())
 
-    def _carry_out(self, operation: Any) -> Any:
+    def _carry_out(self, exchange: Exchange, operation: Any) -> Any:
+        node = operation.node if type(operation) is Read else None
+        self._in_flight_at[node] += 1
         try:
-            return self._driver_of(operation).ask(operation)
+            driver = self._driver_of(operation)
+            if 0 < (limit := driver.connection_limit()) < self._in_flight_at[node]:
+                exchange.queued_behind = limit
+            return driver.ask(operation)
         except Exception as error:  # noqa: BLE001 - the recorder counts it
             return error
+        finally:
+            self._in_flight_at[node] -= 1
 
     def _driver_of(self, operation: Any) -> Any:
         if type(operation) is not Read or (node := operation.node) is None:

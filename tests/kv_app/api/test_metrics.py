@@ -305,7 +305,7 @@ async def test_follower_tells_its_position_holes_and_batches():
 async def test_syncs_are_told_by_a_node_that_has_a_disk(*, is_durable, tmp_path):
     """How long, and of how many entries; without DATA_DIR there are none."""
     on_disk = {"sync_ms_count", "sync_entries_sum", "unsynced_bytes", "disk_free_bytes"}
-    began_s = time.monotonic()
+    began_s = time.perf_counter()
     async with serving(data_dir=tmp_path if is_durable else None) as client:
         for _ in range(3):
             await client.put("/kv/a", json=put_body())
@@ -314,7 +314,7 @@ async def test_syncs_are_told_by_a_node_that_has_a_disk(*, is_durable, tmp_path)
         if is_durable:
             assert samples["sync_entries_sum"][()] == 3
             assert samples["sync_ms_count"][()] == samples["sync_entries_count"][()] == 3
-            assert 0 < samples["sync_ms_sum"][()] < 1_000 * (time.monotonic() - began_s)
+            assert 0 < samples["sync_ms_sum"][()] < 1_000 * (time.perf_counter() - began_s)
             assert samples["unsynced_bytes"][()] == 0
             assert samples["disk_free_bytes"][()] > 0
         await until(lambda: leader_of(client).writes.batch_entries.total == 3)

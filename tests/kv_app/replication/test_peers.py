@@ -82,7 +82,7 @@ async def test_node_that_is_not_there_is_an_error_of_one_sentence():
     """Whatever the reason: nobody listens, or the URL is none."""
     for url in ("http://127.0.0.1:1", "http://[broken"):
         with pytest.raises(PeerError, match="is unreachable"):
-            await HttpPeers(None, 1.0).call(url, Probe(), 1.0)
+            await HttpPeers(None, 1.0).call(url, Probe(), 30.0)  # Windows refuses after 2 s
 
 
 class Dripping(httpx.AsyncByteStream):

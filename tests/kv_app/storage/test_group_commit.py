@@ -211,10 +211,10 @@ async def test_disk_that_is_slowed_down_holds_up_what_waits_for_it_and_not_the_l
     commits.group.slow_down(0.05)
     commits.storage.gate.set()
     await until(lambda: commits.durable)
-    began_s = time.monotonic()
+    began_s = time.perf_counter()
     commits.add(99)
     await until(lambda: 99 in commits.durable)
-    assert time.monotonic() - began_s >= 0.05
+    assert time.perf_counter() - began_s >= 0.03  # on Windows, a wait can end a tick early
     assert threading.get_ident() not in commits.storage.sync_threads
     commits.group.slow_down(3600)
     commits.add(7)

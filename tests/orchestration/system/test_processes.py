@@ -31,7 +31,7 @@ def test_stopping_a_process_is_idempotent(tmp_path):
 def test_the_pid_is_that_of_the_program_itself(tmp_path):
     """A virtual environment on Windows has a launcher, whose CPU time is meaningless."""
     tell = "import os, sys; print(os.getpid(), sys.executable)"
-    child = processes.spawn([sys.executable, "-c", tell], os.environ, tmp_path / "log")
+    child = processes.spawn([sys.executable, "-Xutf8", "-c", tell], os.environ, tmp_path / "log")
     assert child.wait(timeout=60) == 0
     assert (tmp_path / "log").read_text("utf-8").split(maxsplit=1) == [
         str(child.pid),

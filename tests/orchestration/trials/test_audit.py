@@ -42,6 +42,11 @@ def test_writes_that_no_follower_had_make_a_trial_invalid():
     assert reason == Reason(Code.QUORUM_BYPASSED, {"writes": 1_234})
 
 
+def test_a_little_stolen_time_is_not_blamed_for_crowded_cores():
+    evidence = replace(GOOD, machine=MachineUse(crowded=0.9, stolen=0.01), link_wait_ms=0.0)
+    assert audit(evidence)[1].code == Code.CPU_CONTENTION
+
+
 def test_a_trial_that_went_well_is_ok():
     """The status is ok, and there is no reason."""
     assert audit(GOOD) == ("ok", None)
