@@ -9,7 +9,7 @@ CHECKOUT = ROOT / "locustfiles" / "checkout"
 CLIENTS = {
     "sockets": ("kv", 600, ()),
     "pool": ("postgres", 200, ()),
-    "library": ("mongodb", 130, ()),
+    "library": ("mongodb", 400, ()),
     "SqlUser": ("postgres", 300, ("-f", f"{CHECKOUT}.py", "--init", f"{CHECKOUT}.sql")),
     "pgbench": ("postgres", 20, ("--pgbench", "simple-update")),
 }
@@ -19,8 +19,9 @@ CLIENTS = {
 def sweep(require_server, tool, tmp_path):
     def sweep(engine, rate, workload):
         require_server(engine)
+        delay_ms = 300 if engine == "mongodb" else 1_000  # its start takes many round trips
         done = tool.run("sweep", "--engine", engine, "--followers", "1", "--k", "1",
-                        "--delay", "1000", "--rate", rate, "--trials", "1", "--warmup", "0",
+                        "--delay", delay_ms, "--rate", rate, "--trials", "1", "--warmup", "0",
                         "--duration", "3s", *workload, "--out", tmp_path)  # fmt: skip
         (row,) = rows_of(tmp_path)
         return row, " ".join(done.stdout.split()), done.returncode

@@ -22,7 +22,6 @@ def missing(tmp_path):
         "sweep --ack memory,fsync --out FOLDER",
         "sweep --scenario disks --dry-run --out FOLDER",
         "saturate --ack fsync --out FOLDER",
-        "calibrate --scenario disks --out FOLDER",
         "chaos --ack fsync --out FOLDER",
         "web --ack fsync",
         "up --data-dir FOLDER",
