@@ -38,6 +38,7 @@ def test_dependencies_have_wheels(user, platform, python):
 @pytest.mark.parametrize("platform", PLATFORMS)
 def test_locks_have_wheels(user, platform, python):
     target = f"--target unused --python-platform {platform} --python-version {python}"
+    target += " --no-binary python-etcd"  # Patroni needs it; it has no wheel, but is pure Python
     for lock in sorted((ROOT / "requirements").glob("*.txt")):
         chosen = user.run(f"uv pip install --dry-run --only-binary :all: {target} -r {lock}")
         assert ("rocksdict==" in chosen) == (python != "3.15" and lock.stem != "uv")
