@@ -1,12 +1,14 @@
 """Runs programs on this machine's own system, or with Python for Windows under Wine."""
 
 import os
+import select
 import shutil
 import subprocess
 import sys
 import sysconfig
 import tempfile
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -19,17 +21,19 @@ TIMEOUT_S = 600
 
 
 def run_into(output, command, folder, variables):
-    """Returns the exit code."""
-    return subprocess.run(
-        command,
-        cwd=folder,
-        env=os.environ | {"NO_COLOR": "1"} | variables,
-        stdin=subprocess.DEVNULL,
-        stdout=output,
-        stderr=output,
-        timeout=TIMEOUT_S,
-        check=False,
-    ).returncode
+    """Returns the exit code, or None after `TIMEOUT_S`, so that the caller shows the output."""
+    with suppress(subprocess.TimeoutExpired):
+        return subprocess.run(
+            command,
+            cwd=folder,
+            env=os.environ | {"NO_COLOR": "1"} | variables,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            timeout=TIMEOUT_S,
+            check=False,
+        ).returncode
+    return None
 
 
 class Native:
@@ -91,14 +95,20 @@ class Wine:
         """
         defaults = {"QUORUMETER_STATE_DIR": self.path(state), "WINEPATH": self.path(self._programs)}
         reader, writer = os.pipe()
+        received = b""
         try:
-            exit_code = run_into(writer, command, state, defaults | variables)
-            os.set_blocking(reader, False)
-            output = os.read(reader, 1 << 16).decode(errors="replace")
+            with ThreadPoolExecutor(1) as pool:
+                program = pool.submit(run_into, writer, command, state, defaults | variables)
+                has_ended = False
+                while not has_ended:  # a full pipe would block the program
+                    has_ended = program.done()
+                    while select.select([reader], [], [], 0.1)[0]:
+                        received += os.read(reader, 1 << 16)
         finally:
             os.close(reader)
             os.close(writer)
-        assert exit_code in exit_codes, output
+        output = received.decode(errors="replace")
+        assert program.result() in exit_codes, output
         return output
 
     @contextmanager

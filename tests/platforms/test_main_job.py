@@ -97,7 +97,7 @@ def run_pytest(system, folder, paths, *options):
 
 def test_tests_of_what_differs_between_systems_pass(system, tmp_path):
     """They are the same tests as everywhere; the marks in them say what a system lacks."""
-    sys.stdout.write(run_pytest(system, tmp_path, TESTS))
+    sys.stdout.write(run_pytest(system, tmp_path, TESTS, "--timeout=180"))
 
 
 def test_the_default_suite_can_be_collected(system, tmp_path, pytestconfig):
