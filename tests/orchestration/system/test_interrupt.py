@@ -2,11 +2,11 @@
 
 import signal
 import threading
-import time
 
 import psutil
 import pytest
 
+from orchestration.engines.interface.polling import holds_within
 from orchestration.system.interrupt import Interrupted, SignalGuard
 
 
@@ -101,7 +101,7 @@ def test_a_parent_that_has_ended_is_noticed_where_it_keeps_its_pid(monkeypatch):
     """On Windows the parent pid never changes; elsewhere an orphan gets a new parent."""
     monkeypatch.setattr(psutil, "pid_exists", lambda _: False)
     with SignalGuard(watch_parent=True), pytest.raises(Interrupted):
-        time.sleep(30)
+        holds_within(30, lambda: False)
 
 
 def test_a_parent_outside_the_container_is_not_taken_for_one_that_has_ended(monkeypatch):

@@ -20,7 +20,12 @@ from tests.cluster.drill.drills import wait_for
 on_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signals")
 
 SECRET = "hush4711"
-SLEEPER = "subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(600)'])"
+# It waits for the child, because on Windows a launcher that is killed early leaves a suspended one.
+SLEEPER = """
+source = "import time; print(flush=True); time.sleep(600)"
+child = subprocess.Popen([sys.executable, "-c", source], stdout=subprocess.PIPE)
+child.stdout.readline()
+"""
 # One child has left the process group, and the other is an orphan that ignores SIGTERM.
 FAMILY = (
     f"'{sys.executable}' -c 'import os, time; os.setsid(); print(os.getpid(), flush=True); "
@@ -113,7 +118,7 @@ def test_missing_program_is_named(drill):
 def test_timeout_or_ctrl_c_stops_all_descendants(ending, drill, tmp_path):
     pids = tmp_path / "pids"
     pids.touch()
-    on_windows = f"child = {SLEEPER}; os.write(1, b'%d\\n%d\\n' % (os.getpid(), child.pid))"
+    on_windows = f"{SLEEPER}os.write(1, b'%d\\n%d\\n' % (os.getpid(), child.pid))"
     family = python(f"{on_windows}; child.wait()") + " >> pids" if os.name == "nt" else FAMILY
 
     def wait(*_):
@@ -132,7 +137,7 @@ def test_timeout_or_ctrl_c_stops_all_descendants(ending, drill, tmp_path):
 
 
 def test_server_that_the_trigger_starts_keeps_running(drill):
-    drill.run(python(f"print({SLEEPER}.pid)"))
+    drill.run(python(f"{SLEEPER}print(child.pid)"))
     pid = int(drill.log.read_text("utf-8"))
     assert is_running(pid)
     psutil.Process(pid).kill()
