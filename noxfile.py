@@ -355,6 +355,7 @@ CAMPAIGNS = {
     "failovers": "Test failovers under load with four fault types (60 minutes, or --short).",
     "drills": "Check `quorumeter drill` in 40 failovers of PostgreSQL (5 minutes, or --short).",
     "patroni_drills": "Check `quorumeter drill` in six crashes of Patroni (6 minutes, or --short).",
+    "interruptions": "Interrupt each command that changes a user's cluster (2 hours, or --short).",
     "catchup": "Wipe a follower's disk under load and monitor the leader (15 minutes, or --short).",
     "soak": "Monitor memory, disk and errors under sustained load (60 minutes, or --short).",
     "fuzz": "Fuzz the HTTP API and the replication channel (15 minutes, or --short).",
@@ -371,7 +372,7 @@ def add_campaign(name: str, summary: str) -> None:
 
     def campaign(session: nox.Session) -> None:
         install(session, "dev")
-        if name.endswith("drills"):
+        if name.endswith(("drills", "interruptions")):
             install_servers(session)
         run(session, "python", "-m", f"tests.campaigns.{name}", *session.posargs)
 

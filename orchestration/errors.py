@@ -79,6 +79,14 @@ class ClusterError(QuorumeterError):
     """A cluster failed to start, does not exist, or is unreachable."""
 
 
+class CleanupError(ClusterError):
+    """A user's cluster may still be changed. The message ends with the steps that restore it."""
+
+
+class InUseError(ClusterError):
+    """Another run is using the cluster."""
+
+
 class RefusedError(ClusterError):
     """A node refused a request, or its response cannot be parsed."""
 

@@ -72,3 +72,9 @@ def no_charts(monkeypatch):
         }
 
     monkeypatch.setattr("orchestration.report.media.charts", blank_charts)
+
+
+@pytest.fixture(autouse=True)
+def _short_retries(monkeypatch):
+    """A cleanup that is meant to fail in this process need not be tried for long."""
+    monkeypatch.setattr("orchestration.engines.interface.polling.RETRY_S", 1.2)

@@ -293,6 +293,7 @@ class PlannedTrial:
         attempt: above 1 for a trial that is measured again; `BURN_IN` for one that never counts.
         duration_s: the measured window; None for the scenario's.
         pilot_step: its number among the trials of the pilot, from 1; 0 for other trials.
+        key_prefix: what an existing cluster requires before the keys of its load.
     """
 
     block: int
@@ -303,6 +304,7 @@ class PlannedTrial:
     attempt: int = 1
     duration_s: float | None = None
     pilot_step: int = 0
+    key_prefix: str = ""
 
     @property
     def folder(self) -> str:

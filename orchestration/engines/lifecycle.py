@@ -1,24 +1,27 @@
 """Turns a `ClusterSpec` into a running cluster: ``with open_cluster(spec) as cluster``."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import cast
 
 from orchestration.engines.background import lookup
 from orchestration.engines.base.administration import ClusterAdministration
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.startup import new_cluster, running_cluster
 from orchestration.engines.interface.administration import Administration
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.protocol import Cluster, for_failovers
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.errors import ClusterError
+from orchestration.engines.interface.status import Leftover
+from orchestration.errors import ClusterError, QuorumeterError
 
 __all__ = [
     "administer_attached",
     "create_cluster",
     "for_failovers",
     "inspect_cluster",
+    "leftover_of",
     "open_cluster",
 ]
 
@@ -58,6 +61,14 @@ def inspect_cluster(spec: ClusterSpec, context: ClusterContext | None = None) ->
         yield cluster
     finally:
         cluster.stop()
+
+
+def leftover_of(spec: ClusterSpec, context: ClusterContext) -> Leftover | None:
+    """Return what another run has changed in an existing cluster, as far as this login can see."""
+    with suppress(QuorumeterError), inspect_cluster(spec, context) as cluster:
+        if isinstance(cluster, AttachedCluster):
+            return cluster.leftover()
+    return None
 
 
 @contextmanager

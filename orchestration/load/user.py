@@ -54,7 +54,7 @@ class KvUser(User):
 
     def next_key(self) -> str:
         """The next key, by `--record-count` and `--request-distribution`."""
-        return key_name(self.next_number())
+        return key_name(self.next_number(), self._run.plan.key_prefix)
 
     def write(self) -> Request:
         """A write of a new value to the next key, on the leader."""
@@ -78,7 +78,7 @@ class KvUser(User):
             # never end, and no later key would be read.
             number = inserted.begin()
             try:
-                yield Write(key_name(number), value)
+                yield Write(key_name(number, self._run.plan.key_prefix), value)
             finally:
                 inserted.end(number)
 
@@ -89,7 +89,10 @@ class KvUser(User):
         first = self.next_number()
         length = self.next_scan_length()
         node = self._run.next_reader()
-        names = [key_name((first + step) % self._run.plan.record_count) for step in range(length)]
+        plan = self._run.plan
+        names = [
+            key_name((first + step) % plan.record_count, plan.key_prefix) for step in range(length)
+        ]
         return Request("scan", lambda: self._ask(names, node))
 
     def read_modify_write(self) -> Request:

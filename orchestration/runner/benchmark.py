@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -19,7 +19,13 @@ from orchestration.errors import UsageError
 from orchestration.report import charts
 from orchestration.runner import custom
 from orchestration.runner.application import check_host_is_free
-from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of, resolve_cluster
+from orchestration.runner.clusters import (
+    ClusterGroup,
+    ask_consent,
+    for_workload,
+    password_of,
+    resolve_cluster,
+)
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import make_progress
@@ -85,7 +91,9 @@ def resolve(request: SweepRequest, *, fresh_seed: int, needs_rate: bool = False)
         for warning in warnings:
             print_problem(warning)
     spec, fixed_quorum, only_quorums = resolve_cluster(
-        request.cluster, default_delay_ms=default_delay_ms(request)
+        request.cluster,
+        default_delay_ms=default_delay_ms(request),
+        context=for_workload(ClusterContext(), workload),
     )
     scenario = to_scenario(
         request,
@@ -146,7 +154,7 @@ def begin(
     ask_consent(
         scenario.cluster,
         request.cluster,
-        planned_bytes=written_bytes(scenario),
+        _planned_use(scenario),
         own_workload=scenario.custom.name if scenario.custom else "",
     )
     details = {
@@ -290,6 +298,15 @@ def make_clusters(benchmark: Benchmark, guard: SignalGuard, secret: str) -> Clus
     return ClusterGroup({spec: partial(open_one, spec) for spec in benchmark.scenario.clusters()})
 
 
+def _planned_use(scenario: Scenario) -> ClusterContext:
+    context = ClusterContext(
+        planned_bytes=written_bytes(scenario),
+        planned_quorums=tuple(scenario.quorums),
+        keeps_key_names=scenario.workload == "seed",
+    )
+    return for_workload(context, scenario.custom)
+
+
 def context_of(
     benchmark: Benchmark, spec: ClusterSpec, guard: SignalGuard, secret: str
 ) -> ClusterContext:
@@ -298,13 +315,13 @@ def context_of(
     ack = [spec.ack] if len(scenario.acks) > 1 else []
     size = [f"size{spec.followers + 1}"] if len(scenario.clusters()) > len(scenario.acks) else []
     has_disk = spec.place == "local" and scenario.engine.uses_disk(spec.ack)
-    return ClusterContext(
+    return replace(
+        _planned_use(scenario),
         log_dir=folder.node_logs.joinpath(*ack, *size),
         data_dir=folder.make_node_data().joinpath(*ack, *size) if has_disk else None,
         secret=secret,
         cores=benchmark.cores.store,
         delay_seed=delay_seed_of(benchmark),
-        planned_bytes=written_bytes(scenario),
         held=guard.held,
         say=print_note,
     )

@@ -12,7 +12,9 @@ from typing import NamedTuple
 
 import click
 
+from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
 from orchestration.engines.background import lookup
@@ -27,13 +29,14 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import Attached, ClusterSpec
-from orchestration.engines.interface.status import Positions
+from orchestration.engines.interface.status import Leftover, Positions
 from orchestration.engines.lifecycle import inspect_cluster
-from orchestration.errors import ClusterError, UsageError
+from orchestration.errors import CleanupError, ClusterError, UsageError
 from orchestration.input_files import CREDENTIALS, read_bytes
 from orchestration.shell import quote
 from orchestration.system.encoding import to_utf8
 from orchestration.system.terminal import print_note, print_problem
+from orchestration.text import series
 
 
 class ResolvedCluster(NamedTuple):
@@ -45,13 +48,18 @@ class ResolvedCluster(NamedTuple):
 
 
 def resolve_cluster(
-    request: ClusterRequest, *, default_delay_ms: tuple[float, float] | None = None
+    request: ClusterRequest,
+    *,
+    default_delay_ms: tuple[float, float] | None = None,
+    context: ClusterContext | None = None,
 ) -> ResolvedCluster:
     """Return the request's cluster. An existing one is asked for its engine and its followers."""
     spec = identify_cluster(request, default_delay_ms=default_delay_ms)
     if spec.attached is None:
         return ResolvedCluster(spec)
-    with inspect_cluster(spec, _context_of(spec, request)) as cluster:
+    with inspect_cluster(spec, _context_of(spec, request, context)) as cluster:
+        if isinstance(cluster, AttachedCluster):  # first, because it may be why a check fails
+            report_leftover(cluster.leftover())
         if request.quorum_command and not isinstance(cluster, ShowsQuorum | CountsClientWaits):
             raise UsageError(f"--set-quorum cannot be used, because {_who_sets_k(spec)}. Omit it.")
         quorum = cluster.quorum()
@@ -65,9 +73,43 @@ def resolve_cluster(
                 f"{cluster.why_fixed()}. {cluster.how_to_vary()} Omit --k to measure only "
                 f"k={quorum.k}."
             )
+        if only_quorums and isinstance(cluster, AttachedCluster) and cluster.why_fixed():
+            _refuse_other_quorums(request, cluster, only_quorums)
     spec = replace(spec, followers=followers_of(spec.links, quorum.followers, 0))
     is_fixed = quorum.is_fixed or find(spec.engine).axis == "size"
     return ResolvedCluster(spec, quorum.k if is_fixed else None, only_quorums)
+
+
+def _refuse_other_quorums(
+    request: ClusterRequest, cluster: AttachedCluster, possible: tuple[int, ...]
+) -> None:
+    if request.quorums is None or request.quorums == "all":
+        return
+    wanted = limits.parse_quorums(request.quorums, request.quorums_name, cluster.quorum().followers)
+    if not set(wanted) <= set(possible):
+        choices = series([f"k={k}" for k in possible])
+        raise UsageError(
+            f"The run can measure only {choices}, because {cluster.why_fixed()}. Omit --k to "
+            f"measure those. {cluster.how_to_vary()}".rstrip()
+        )
+
+
+def report_leftover(leftover: Leftover | None) -> bool:
+    """Print what another run has changed, and return whether that may need a repair."""
+    if leftover is not None:
+        print_problem(leftover.text)
+    return leftover is not None and not leftover.is_live
+
+
+def for_workload(context: ClusterContext, custom: CustomWorkload | None) -> ClusterContext:
+    """Tell a cluster what kind of load it gets; None is a built-in workload."""
+    return replace(
+        context,
+        follows_load_url=custom is None or custom.kind != "locust",
+        keeps_key_names=context.keeps_key_names
+        or (custom is not None and custom.kind == "key-value"),
+        changes_other_data=custom is not None,
+    )
 
 
 def _who_sets_k(spec: ClusterSpec) -> str:
@@ -133,12 +175,15 @@ def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
     return next((option for option, differs in differences.items() if differs), "")
 
 
-def _context_of(spec: ClusterSpec, request: ClusterRequest) -> ClusterContext:
-    return ClusterContext(secret=password_of(spec, request.password_file), say=print_note)
+def _context_of(
+    spec: ClusterSpec, request: ClusterRequest, context: ClusterContext | None = None
+) -> ClusterContext:
+    secret = password_of(spec, request.password_file)
+    return replace(context or ClusterContext(), secret=secret, say=print_note)
 
 
 def ask_consent(
-    spec: ClusterSpec, request: ClusterRequest, *, planned_bytes: int = 0, own_workload: str = ""
+    spec: ClusterSpec, request: ClusterRequest, context: ClusterContext, *, own_workload: str = ""
 ) -> None:
     """Explain what a run changes in an existing cluster, and ask for confirmation.
 
@@ -147,12 +192,7 @@ def ask_consent(
     """
     if spec.attached is None:
         return
-    context = replace(
-        _context_of(spec, request),
-        planned_bytes=planned_bytes,
-        changes_other_data=bool(own_workload),
-    )
-    with inspect_cluster(spec, context) as cluster:
+    with inspect_cluster(spec, _context_of(spec, request, context)) as cluster:
         warning = cluster.warning() if isinstance(cluster, WarnsOwner) else ""
     if own_workload:
         warning = f"{workload_warning(own_workload)} {warning}".rstrip()
@@ -269,6 +309,8 @@ class ClusterGroup:
         for stack in self._stacks:
             try:
                 stack.close()
+            except CleanupError:
+                raise  # a run has at most one existing cluster, and then no other
             except ClusterError as problem:
                 problems.append(str(problem))
         if problems:

@@ -23,7 +23,7 @@ import msgspec
 from orchestration.engines.base.programs import find_programs
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.errors import ExitCode, QuorumeterError, UsageError
+from orchestration.errors import CleanupError, ExitCode, QuorumeterError, UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_bytes
 from orchestration.runner.index import write_index
 from orchestration.runner.outcome import RunOutcome
@@ -49,11 +49,13 @@ class ActiveRun:
         manifest: the content of ``manifest.json``. It is a dict so that a resumed run keeps the
             fields that this version does not know.
         warnings: sentences that are added to the run's message, however it ends.
+        cleanup_error: the message of a `CleanupError`, which outranks the run's results.
     """
 
     folder: RunFolder
     manifest: dict[str, Any]
     warnings: list[str] = field(default_factory=list)
+    cleanup_error: str = ""
 
     @classmethod
     def create(
@@ -147,6 +149,7 @@ class ActiveRun:
             held: defers a stop signal while the manifest is written.
             completed: returns how much was done when a signal came, such as "3 trials".
         """
+        self.manifest.pop("cleanup_error", None)
         self.record(status="running", finished_at=None, message="")
         outcome = RunOutcome("failed", ExitCode.INTERNAL)
         try:
@@ -158,10 +161,16 @@ class ActiveRun:
             after = f" after {completed()}" if completed else ""
             message = f"The run was {signal}{after}."
             outcome = RunOutcome("interrupted", signal.exit_code, message, signal)
+        except CleanupError as problem:
+            self.cleanup_error = str(problem)
+            outcome = RunOutcome("failed", problem.exit_code, error=problem)
         except QuorumeterError as problem:
             outcome = RunOutcome("failed", problem.exit_code, str(problem), problem)
         finally:
             with held():
+                if self.cleanup_error:  # at once, because writing the report can fail too
+                    print_problem(self.cleanup_error)
+                    self.manifest["cleanup_error"] = self.cleanup_error
                 message = " ".join([outcome.message, *self.warnings]).strip()
                 outcome = replace(outcome, message=message)
                 self.record(status=outcome.status, finished_at=timestamp(now()), message=message)
@@ -178,14 +187,15 @@ class ActiveRun:
             why_no_report: a clause, if the run has no results to report.
         """
         self.folder.remove_node_data()
+        at_best = ExitCode.UNKNOWN if self.cleanup_error else ExitCode.OK
         if not why_no_report:
-            return report_run(self.folder.path, outcome, output, root=self.folder.root)
+            return report_run(self.folder.path, outcome, output, root=self.folder.root) or at_best
         print_problem(
             f"{outcome.message} There is no report, because {why_no_report}. The logs are in "
             f"{self.folder.node_logs}.".strip()
         )
         write_index(self.folder.root)
-        return outcome.exit_code or ExitCode.OK
+        return outcome.exit_code or at_best
 
 
 def _check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:

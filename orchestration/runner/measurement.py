@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
@@ -22,7 +23,7 @@ from orchestration.engines.interface.capabilities import (
     positions_of,
     quorum_setting_of,
 )
-from orchestration.errors import ClusterError
+from orchestration.errors import CleanupError, ClusterError
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
 from orchestration.runner.measured_application import MeasuredApplication
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
     """Measures one trial after the other, while the clusters run."""
 
 
+WATCH_INTERVAL_S = 5.0
 # All trials of a run share these; an existing cluster may have changed them before a resume.
 _SHARED_FIELDS = ("ack", "delay_ms", "delay_model")
 
@@ -142,6 +144,7 @@ class Measurement:
         )
         self._has_stopped = False
         self._has_new_load = False
+        self._next_watch_s = 0.0
         self._infos: dict[ClusterSpec, ClusterInfo] = {}
         self._watches: dict[ClusterSpec, TrialWatch] = {}
         self._shared: dict[PlannedTrial, _LoadRun] = {}
@@ -240,12 +243,14 @@ class Measurement:
             raise
 
     def _stop_clusters(self) -> None:
-        """Stop the clusters; a failure is only noted, since the measured trials stay valid."""
+        """Stop the clusters; the measured trials stay valid even if that fails."""
         with self._held():
             self._has_stopped = True
             self._application.stop()
             try:
                 self._clusters.stop()
+            except CleanupError as problem:
+                self._run.cleanup_error = str(problem)
             except ClusterError as problem:
                 self._run.warnings.append(str(problem))
 
@@ -270,15 +275,20 @@ class Measurement:
 
         def sample(pids: Iterable[int]) -> None:
             watch.sample(pids)
+            self._watch_quorum()
             if custom and isinstance(cluster, DescribesQuorum):
                 with suppress(ClusterError):
                     round_trips_ms.append(cluster.round_trip_ms())
 
+        url = cluster.leader_url
+        if isinstance(cluster, AttachedCluster):
+            url, trial = cluster.load_url, replace(trial, key_prefix=cluster.key_prefix)
+        self._next_watch_s = time.monotonic() + WATCH_INTERVAL_S
         watch.begin()
         try:
             result = self._run_trial(
                 self._with_load(trial),
-                cluster.leader_url,
+                url,
                 self._folder.trial(trial),
                 self._on_row,
                 sample,
@@ -288,7 +298,7 @@ class Measurement:
             result = empty_result()
             failure = error.reason
         if isinstance(cluster, AttachedCluster):
-            cluster.check_quorum_unchanged()
+            cluster.check_trial()
         # The lower quartile: load lengthens many round trips, and a few are reported far too short.
         known_ms = sorted(filter(None, round_trips_ms))
         fields = {
@@ -303,7 +313,15 @@ class Measurement:
             started_at, result, observed, self._waits(cluster) - before, failure, fields
         )
 
+    def _watch_quorum(self) -> None:
+        """End a long trial early if the owner has changed k, or the leader has gone silent."""
+        cluster = self._clusters.used
+        if isinstance(cluster, AttachedCluster) and time.monotonic() > self._next_watch_s:
+            cluster.check_quorum_unchanged()
+            self._next_watch_s = time.monotonic() + WATCH_INTERVAL_S
+
     def _on_row(self, row: TimelineRow) -> None:
+        self._watch_quorum()
         self._application.check(has_responded=row.completed > 0)
         self.progress.row(row)
 
@@ -358,9 +376,15 @@ class Measurement:
         is_changed = any(
             before.get(name) not in (None, getattr(observed, name)) for name in _SHARED_FIELDS
         )
-        sizes = [len(self._clusters.use(spec).follower_urls) for spec in self._clusters]
+        sizes = [_size_of(self._clusters.use(spec)) for spec in self._clusters]
         if is_changed or sizes != [spec.followers for spec in self._clusters]:
             raise ClusterError(
                 "The run cannot be resumed because the cluster's size, acknowledgment mode or link "
                 "delays have changed. Restore the cluster's settings, or start a new run."
             )
+
+
+def _size_of(cluster: Cluster) -> int:
+    """An existing cluster knows the URLs of only those followers that the user has named."""
+    is_attached = isinstance(cluster, AttachedCluster)
+    return cluster.quorum().followers if is_attached else len(cluster.follower_urls)

@@ -12,6 +12,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from orchestration.errors import UsageError
+from orchestration.report.document import Caution, Judgement
+from orchestration.report.markup import code, literal
 from orchestration.report.media import pages
 from orchestration.runner.index import url_of_index
 from orchestration.runs import folder
@@ -82,9 +84,12 @@ class RunType(Generic[Records, Summary]):
         records = self.read(run_dir)
         summary = self.summarise(records)
         document = self.document(records, summary)
+        manifest = read_manifest(run_dir)
+        if cleanup_error := manifest.get("cleanup_error"):
+            document = _with_cleanup_error(document, str(cleanup_error))
         document = replace(
             document,
-            label=str(read_manifest(run_dir).get("label") or ""),
+            label=str(manifest.get("label") or ""),
             index_url=url_of_index(run_dir, document.name),
         )
         files = self.files(records, summary) | pages(document)
@@ -95,6 +100,17 @@ class RunType(Generic[Records, Summary]):
             if stale.name not in files:
                 stale.unlink()
         return Report(summary, document)
+
+
+def _with_cleanup_error(document: Document, message: str) -> Document:
+    cause, *steps = message.splitlines()
+    remedy = " ".join(code(line.strip()) if line[:1] == " " else literal(line) for line in steps)
+    return replace(
+        document,
+        sentence=f"The cleanup failed, so your cluster may still be changed. {document.sentence}",
+        judgements=[Judgement("Cleanup", "failed", "bad"), *document.judgements],
+        warnings=[Caution(literal(cause), remedy), *document.warnings],
+    )
 
 
 def run_type_of(run_dir: Path) -> RunType[Any, Any]:

@@ -141,6 +141,7 @@ def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
         workload=scenario.workload if scenario.workload in YCSB_WORKLOADS else YCSB_WORKLOADS[0],
         seed=zlib.crc32(trial.folder.encode(), trial.seed) if has_own_keys else trial.seed,
         trial=trial.folder,
+        key_prefix=trial.key_prefix,
         write_quorum=trial.k if scenario.engine.quorum_is_of == "client" else None,
     )
 

@@ -14,6 +14,7 @@ from orchestration.engines.base import journal, quorum_command
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError, ExitCode
+from tests.campaigns.interruptions.owner import steps_after
 from tests.cluster.drill.patroni import SECRET, Deployment
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import ROOT, Tool, rows_of, run_folder
@@ -183,10 +184,12 @@ def test_failed_restore_names_a_command_that_restores(patroni, tmp_path):
     assert k_of(patroni) == 1
     broken.unlink()
     run_suggestion(str(failure.value))
+    for statement in steps_after("Then remove", str(failure.value)):
+        patroni.sql(statement)
     wait_until(lambda: state_of(patroni) == before, "the original state", PATIENCE_S)
 
 
-def test_trial_is_discarded_if_the_manager_changes_k_and_the_run_can_be_resumed(patroni, tool):
+def test_trial_is_discarded_if_the_owner_changes_k_and_that_k_is_kept(patroni, tool):
     before = state_of(patroni)
     options = ("--set-quorum", SCRIPT, "--k", "2", *SHORT, "--duration", "8")
     with tool.started(*tool.sweep, *options) as sweep:
@@ -195,9 +198,10 @@ def test_trial_is_discarded_if_the_manager_changes_k_and_the_run_can_be_resumed(
         load.suspend()  # so that the trial cannot end before k has changed
         configure(patroni, 1, mode="quorum", count=1)
         load.resume()
-        sweep.communicate(timeout=PATIENCE_S)
-    assert (sweep.returncode, rows_of(tool.out)) == (ExitCode.UNKNOWN, [])
-    assert state_of(patroni) == before
+        output, _ = sweep.communicate(timeout=PATIENCE_S)
+    assert (sweep.returncode, rows_of(tool.out), k_of(patroni)) == (ExitCode.UNKNOWN, [], 1)
+    run_suggestion(output)
+    wait_until(lambda: state_of(patroni) == before, "the original state", PATIENCE_S)
 
     unconfirmed = tool.run("sweep", "--resume", run_folder(tool.out))
     assert unconfirmed.returncode == ExitCode.USAGE

@@ -18,10 +18,11 @@ from tests.packaging.user import build_distributions
 
 # Most commands end within a minute. On a busy machine, a sweep repeats trials, which is no failure.
 TIMEOUT_S = 600
+HUNG = "no exit code in time"
 
 
 def run_into(output, command, folder, variables):
-    """Returns the exit code, or None after `TIMEOUT_S`, so that the caller shows the output."""
+    """Returns the exit code, or `HUNG` after `TIMEOUT_S`, so that the caller shows the output."""
     with suppress(subprocess.TimeoutExpired):
         return subprocess.run(
             command,
@@ -33,7 +34,7 @@ def run_into(output, command, folder, variables):
             timeout=TIMEOUT_S,
             check=False,
         ).returncode
-    return None
+    return HUNG
 
 
 class Native:
@@ -108,7 +109,7 @@ class Wine:
             os.close(reader)
             os.close(writer)
         output = received.decode(errors="replace")
-        assert program.result() in exit_codes, output
+        assert program.result() in exit_codes, f"{program.result()}\n{output}"
         return output
 
     @contextmanager

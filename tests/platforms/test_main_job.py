@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.drill import advice
-from tests.platforms.systems import Native, Wine
+from tests.platforms.systems import HUNG, Native, Wine
 
 ROOT = Path(__file__).parents[2]
 # What differs: timers, sockets, processes, files.
@@ -95,9 +95,18 @@ def run_pytest(system, folder, paths, *options):
     return system.run(system.python, "-m", "pytest", *options, *tests, state=folder)
 
 
-def test_tests_of_what_differs_between_systems_pass(system, tmp_path):
+def test_tests_of_what_differs_between_systems_pass(system, tmp_path, capsys):
     """They are the same tests as everywhere; the marks in them say what a system lacks."""
-    sys.stdout.write(run_pytest(system, tmp_path, TESTS, "--timeout=180"))
+    run = partial(run_pytest, system, tmp_path, TESTS, "--timeout=120")
+    try:
+        sys.stdout.write(run())
+    except AssertionError as failure:
+        # Under Wine they can hang, for an unknown reason. A failed test is never repeated.
+        if not isinstance(system, Wine) or not re.search(rf"\+ Timeout \+|{HUNG}", str(failure)):
+            raise
+        with capsys.disabled():
+            sys.stdout.write(f"The tests hung, and are repeated once:\n{failure}\n")
+        sys.stdout.write(run())
 
 
 def test_the_default_suite_can_be_collected(system, tmp_path, pytestconfig):

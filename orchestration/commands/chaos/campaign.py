@@ -132,7 +132,8 @@ class Campaign:
         for clients in self._clients:
             clients.kill()
         # The new history must not read what the discarded one wrote.
-        self._rate_per_s, self._tag = rate_per_s, f"{secrets.token_hex(4)}-"
+        self._rate_per_s = rate_per_s
+        self._tag = f"{self._context.key_tag}{secrets.token_hex(4)}-"
         self._clients = tuple(self._start_clients(group, self._stack) for group in "ab")
 
     def cpu_share_at(self, rate_per_s: float) -> float:

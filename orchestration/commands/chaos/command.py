@@ -32,9 +32,9 @@ from orchestration.engines.base.programs import availability
 from orchestration.engines.interface.capabilities import WarnsOwner
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.registry import find
-from orchestration.engines.lifecycle import inspect_cluster
+from orchestration.engines.lifecycle import inspect_cluster, leftover_of
 from orchestration.errors import ClusterError, UsageError
-from orchestration.runner.clusters import confirm, password_of
+from orchestration.runner.clusters import confirm, password_of, report_leftover
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.output import OutputOptions
 from orchestration.runner.progress import Progress, announcement, make_progress
@@ -69,6 +69,7 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
         )
     if request.cluster.attach_url is None:
         return make_plan(request, fresh_seed=fresh_seed)
+    report_leftover(leftover_of(request.cluster.to_spec(), ClusterContext()))
     with _inspected(request.cluster.to_spec()) as cluster:
         membership = _membership(cluster)
         quorum = cluster.quorum()

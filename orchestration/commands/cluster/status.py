@@ -19,7 +19,7 @@ from orchestration.engines.interface.administration import Administration, admin
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
-from orchestration.runner.clusters import identify_cluster, password_of
+from orchestration.runner.clusters import identify_cluster, password_of, report_leftover
 from orchestration.system.terminal import (
     make_console,
     one_line,
@@ -38,6 +38,7 @@ def status(
 ) -> int:
     """Print the nodes of a cluster; exit code 2 if a node is unreachable or a link is down."""
     with _administer(attach_url, engine, password_file) as cluster:
+        is_changed = report_leftover(cluster.leftover())
         try:
             report = cluster.report_status()
         except ClusterError:
@@ -52,7 +53,7 @@ def status(
             print_line(note)
     for problem in report.problems:
         print_problem(problem)
-    return ExitCode.UNKNOWN if report.problems else ExitCode.OK
+    return ExitCode.UNKNOWN if report.problems or is_changed else ExitCode.OK
 
 
 def parity(
@@ -64,6 +65,7 @@ def parity(
 ) -> int:
     """Compare all replicas; exit code 1 if a replica differs, 2 if one could not be compared."""
     with _administer(attach_url, engine, password_file) as cluster:
+        is_changed = report_leftover(cluster.leftover())
         result = cluster.compare(print_note)
     if is_json:
         print_document(msgspec.to_builtins(result))
@@ -74,7 +76,7 @@ def parity(
         urls = [replica.url for replica in result.replicas if replica.status == result.status]
         verdict = "differ from the leader" if code is ExitCode.VIOLATED else "could not be compared"
         print_problem(f"These replicas {verdict}: {', '.join(urls)}.")
-    return code
+    return ExitCode.UNKNOWN if is_changed and code == ExitCode.OK else code
 
 
 def _administer(

@@ -8,7 +8,7 @@ Callers hold the table's lock in the journal.
 
 import os
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
@@ -22,8 +22,8 @@ from orchestration.commands.drill.records import Attempt, Check, DrillPlan, Dril
 from orchestration.config.target import PASSWORD_VARIABLE, mask_passwords, passwords_in_environment
 from orchestration.engines.base import journal
 from orchestration.engines.base.journal import DrillTable
+from orchestration.engines.interface.polling import with_retries
 from orchestration.engines.interface.probe import (
-    RESPONSE_TIMEOUT_S,
     Probe,
     ProbeError,
     Session,
@@ -43,7 +43,6 @@ from orchestration.text import count
 
 # Enough for a login after three hosts that do not respond.
 OPEN_LIMIT_S: Final = 12.0
-CHECK_LIMIT_S: Final = 24 * 3_600.0
 # How long the final check looks for the current leader, at an address that also leads elsewhere.
 SEARCH_LIMIT_S: Final = 5.0
 RECHECK_AFTER_S: Final = 1.0
@@ -97,6 +96,13 @@ def is_checked(run: DrillRun) -> bool:
     return any(check.is_final for check in run.events(Check))
 
 
+def retrying(step: Callable[[], None]) -> None:
+    """Repeat a step after a closed connection. Other failures would only recur, or take as long."""
+    with_retries(
+        step, lambda error: isinstance(error, ProbeError) and error.symptom is Symptom.REFUSED
+    )
+
+
 def remove(probe: Probe, limit_s: float = OPEN_LIMIT_S) -> None:
     """Remove a table without a check. The limit is short, because commits may be blocked."""
     table.call_with_timeout(max(limit_s, open_limit_s(probe)), lambda: table.drop(probe))
@@ -109,6 +115,9 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
     Raises:
         ProbeError: The check was not possible. The table and its journal entry remain.
     """
+    if is_checked(run):  # an earlier attempt has failed only in the removal
+        remove(probe)
+        return
     # This comes first, because a proxy may close a connection that is idle for so long.
     outcomes, tracker, unanswered = _replay(run)
     has_recovered = all(outage.is_over for outage in tracker.outages)
@@ -120,7 +129,7 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
             raise ProbeError(Symptom.ERROR, detail, is_definite=True)
         check = _settled_check(outcomes, session)
         run.add(msgspec.structs.replace(check, is_deferred=is_deferred))
-        table.call_with_timeout(RESPONSE_TIMEOUT_S, session.drop)
+        table.call_with_timeout(table.STATEMENT_LIMIT_S, session.drop)
         if tracker.outages and not is_deferred:
             with suppress(ProbeError):  # the setting then remains unknown
                 run.add(
@@ -178,9 +187,7 @@ def _settled_check(outcomes: table.Outcomes, session: Session) -> Check:
     """Check until a loss is found twice, because a new leader may still be applying its log."""
     lost: records.Ranges = []
     for _ in range(MAX_CHECKS):
-        check = table.call_with_timeout(
-            CHECK_LIMIT_S, lambda: outcomes.check(session, is_final=True)
-        )
+        check = outcomes.check(session, is_final=True)
         if check.lost in ([], lost):
             return check
         lost = check.lost

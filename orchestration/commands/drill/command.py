@@ -1,5 +1,6 @@
 """Runs ``quorumeter drill``: writes through an application's address during the user's failover."""
 
+import re
 import secrets
 import shutil
 import signal
@@ -19,8 +20,8 @@ from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.records import HISTORY_BYTES_PER_WRITE, DrillPlan, DrillRun
 from orchestration.config.target import engine_at, mask_passwords
 from orchestration.engines.base import journal
+from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.probe import (
-    RESPONSE_TIMEOUT_S,
     TABLE_PREFIX,
     Probe,
     ProbeError,
@@ -30,8 +31,9 @@ from orchestration.engines.interface.probe import (
 )
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import Attached, ClusterSpec
+from orchestration.engines.lifecycle import leftover_of
 from orchestration.errors import ClusterError, ExitCode, QuorumeterError, UsageError, of_signal
-from orchestration.runner.clusters import confirm
+from orchestration.runner.clusters import confirm, report_leftover
 from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.output import OutputOptions, print_plan, report_run
@@ -39,7 +41,7 @@ from orchestration.runs.folder import DRILL
 from orchestration.runs.latest import COPY_MARK, LATEST_NAME
 from orchestration.shell import quote
 from orchestration.system.interrupt import Interrupted, SignalGuard
-from orchestration.system.terminal import make_console, print_problem
+from orchestration.system.terminal import make_console, print_note, print_problem
 from orchestration.text import count, exact
 
 S_PER_HOUR: Final = 3_600
@@ -81,6 +83,7 @@ def drill(
     total_bytes = round(plan.rate_per_s * plan.duration_s * probe.bytes_per_write)
     if reason := _on_leader(probe, lambda session: session.why_unsafe(total_bytes)):
         raise ClusterError(f"Cannot measure {probe.url}: {reason}.")
+    _report_other_runs(plan, probe)
     confirm(f"{server.caveat} {_warning(plan, probe)}".lstrip(), is_confirmed=is_confirmed)
     console = Console(quiet=True) if output.is_quiet else make_console(stderr=True)
     console.print(f"Connected to {server.version} ({server.durability}).", soft_wrap=True)
@@ -88,6 +91,7 @@ def drill(
     _on_leader(probe, lambda session: session.drop())
     with SignalGuard(watch_parent=True) as guard, _owning_table(plan):
         cleanup.register(plan, probe, None)
+        print_note(f"If this run is killed, undo its changes with:\n  {probe.by_hand}")
         with ExitStack() as stack:
             with guard.held_once():
                 _create_table(probe)
@@ -158,7 +162,7 @@ def _finish_again(run: DrillRun, password_file: Path | None, url: str) -> None:
                         "this drill ran."
                     )
                 cleanup.register(plan, probe, run.folder)  # the folder may have been moved
-                cleanup.finish_later(probe, run, RESPONSE_TIMEOUT_S)
+                cleanup.finish_later(probe, run, table.STATEMENT_LIMIT_S)
             except ProbeError as problem:
                 raise _unusable(plan, probe, problem) from problem
 
@@ -177,6 +181,20 @@ def _owning_table(plan: DrillPlan) -> Iterator[None]:
         finally:
             if entry := journal.recorded_table(plan.table):
                 print_problem(cleanup.advice(entry))
+
+
+def _report_other_runs(plan: DrillPlan, probe: Probe) -> None:
+    """Name what others have left, if this user may see it. Only a sweep can repair a setting."""
+    spec = ClusterSpec(engine=plan.engine, location=Attached(plan.url))
+    report_leftover(leftover_of(spec, ClusterContext(secret=probe.secret)))
+    with suppress(ClusterError):
+        for name in sorted(_on_leader(probe, lambda session: session.drill_tables())):
+            if re.fullmatch(f"{TABLE_PREFIX}[0-9a-f]{{8}}", name):
+                other = type(probe)(probe.url, probe.secret, name)
+                print_problem(
+                    f"Another drill has created {other.place}. If that drill has ended, and you "
+                    f"will not resume it, run:\n  {other.by_hand}"
+                )
 
 
 def _open_reader(plan: DrillPlan, probe: Probe, server: ServerInfo) -> Probe:
@@ -258,9 +276,10 @@ def _create_table(probe: Probe) -> None:
     try:
         table.call_with_timeout(cleanup.open_limit_s(probe), create)
     except ProbeError as problem:
-        if problem.is_definite:  # otherwise the table may yet appear, and a later command finds it
+        # After a timeout, the table may yet appear, and a later command finds it.
+        if problem.is_definite or problem.symptom is not Symptom.TIMED_OUT:
             with suppress(ProbeError):
-                cleanup.remove(probe)
+                cleanup.retrying(lambda: cleanup.remove(probe))
         raise _unwritable(probe, problem) from problem
 
 
@@ -364,9 +383,9 @@ def _finish(probe: Probe, run: DrillRun | None, guard: SignalGuard) -> None:
     with suppress(Interrupted), guard.held_once():
         try:
             if run is None:
-                cleanup.remove(probe)
+                cleanup.retrying(lambda: cleanup.remove(probe))
             else:
-                cleanup.finish(probe, run)
+                cleanup.retrying(lambda: cleanup.finish(probe, run))
         except (ProbeError, OSError) as problem:
             reason = mask_passwords(problem, probe.secret)
             print_problem(f"The drill could not be finished: {reason}.")

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
 from contextlib import closing
+from functools import partial
 from typing import Final, TypeVar
 
 from orchestration.commands.drill.records import Attempt, Check, Ranges, Setting, extend
@@ -21,6 +22,8 @@ MARKER: Final = 0
 """The first row. Writing it again shows that a connection leads to a working leader."""
 PAGE_ROWS: Final = 10_000
 POLL_S: Final = 0.05
+# For each page of the final check, and for the removal.
+STATEMENT_LIMIT_S = 40.0
 _CODES: Final = {Outcome.OK: 1, Outcome.UNKNOWN: 2}
 
 T = TypeVar("T")
@@ -130,7 +133,8 @@ class Outcomes:
         ok, unknown = _CODES.values()
         for first in range(0, len(codes), PAGE_ROWS):
             page = range(first, min(first + PAGE_ROWS, len(codes)))
-            present = read(session, page.start, page.stop)
+            read_page = partial(read, session, page.start, page.stop)
+            present = call_with_timeout(STATEMENT_LIMIT_S, read_page) if is_final else read_page()
             extend(lost, (n for n in page if codes[n] == ok and n not in present))
             extend(committed, (n for n in page if codes[n] == unknown and n in present))
         return Check(

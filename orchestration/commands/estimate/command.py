@@ -20,9 +20,9 @@ from orchestration.config.limits import WATCHED
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.spec import Attached, ClusterSpec
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, ExitCode
 from orchestration.report.media import print_document
-from orchestration.runner.clusters import password_of
+from orchestration.runner.clusters import password_of, report_leftover
 from orchestration.runner.index import write_index
 from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.output import PAGE
@@ -63,6 +63,7 @@ def run(
     if is_json:
         command.append("--json")
     try:
+        is_changed = report_leftover(primary.leftover())
         state = primary.state()
         _show_state(console, state, primary.leader_url)
         estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, command)
@@ -85,7 +86,7 @@ def run(
             advice = _longer_run(command, estimate.flushes, estimate.measured_s, "p99")
             console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
     _save(observed, out or DEFAULT_OUT)
-    return 0
+    return ExitCode.UNKNOWN if is_changed else ExitCode.OK
 
 
 def _longer_run(command: list[str], flushes: int, measured_s: float, percentile: str) -> str:

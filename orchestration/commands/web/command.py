@@ -31,10 +31,11 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.registry import find
-from orchestration.errors import ClusterError, UsageError
+from orchestration.errors import ClusterError, UsageError, bad_value
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
 from orchestration.load.contract.live import Click
+from orchestration.runner.clusters import for_workload
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.network import HOST
@@ -76,7 +77,10 @@ def serve(
         )
         target = stack.enter_context(
             open_target(
-                request, context, may_borrow=may_borrow, own_workload=custom.name if custom else ""
+                request,
+                for_workload(context, custom),
+                may_borrow=may_borrow,
+                own_workload=custom.name if custom else "",
             )
         )
         if custom is not None:
@@ -145,6 +149,8 @@ def _check_quorum(k: int | None, view: View) -> None:
     if "k" not in view.choices:
         raise UsageError("The write quorum of this cluster cannot be changed. Omit --k.")
     limits.whole(0, int(view.choices["k"][-1])).check(k, "--k")
+    if str(k) not in view.choices["k"]:
+        raise bad_value("--k", k, " or ".join(view.choices["k"]))
 
 
 def _free_port(host: str, port: int | None) -> int:

@@ -13,10 +13,12 @@ from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.waits import RecentWaits
 from orchestration.commands.web.wording import failover_refusal, promotion_refusal
 from orchestration.config.links import as_option
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.derived_status import status_of
 from orchestration.engines.base.local import TooFewError
 from orchestration.engines.base.node_actions import REPAIRS, apply_action
 from orchestration.engines.interface.capabilities import (
+    AdoptsQuorum,
     ForceRequiredError,
     InjectsFaults,
     Promotes,
@@ -60,6 +62,7 @@ class Controller:
         self._status = status_of(cluster)
         offered = [*(same_links(1, delay_ms) for delay_ms in DELAYS_MS), self._status.links]
         self._delay_choices = {as_option(choice): choice for choice in offered if choice}
+        self._only_quorums = cluster.only_quorums() if isinstance(cluster, AttachedCluster) else ()
         self._waits = RecentWaits()
         self._refused: Click | None = None
         self._faulted: set[str] = set()
@@ -79,7 +82,7 @@ class Controller:
                 self._view = self._poll()
             except ClusterError:  # such as after `quorumeter down`
                 cards = [Card(card.name, NodeState.UNREACHABLE) for card in self._view.cards]
-                self._view = replace(self._view, cards=cards, leader_url="", waits=[])
+                self._view = replace(self._view, cards=cards, leader_url="", load_url="", waits=[])
             finally:
                 self._lock.release()
         return self._view
@@ -90,6 +93,7 @@ class Controller:
         view = View(
             cards=[self._card(node) for node in status.nodes],
             leader_url=status.leader_url,
+            load_url=status.leader_url,
             k=status.quorum.k,
             quorum_setting=status.quorum_setting,
             delays=as_option(status.links),
@@ -100,9 +104,12 @@ class Controller:
         )
         for card, zone in zip(view.cards, self._zones, strict=False):
             card.zone = zone
+        if isinstance(cluster, AttachedCluster) and status.leader_url:
+            view.load_url = cluster.load_url
         is_variable = self._engine.axis == "k" and not status.quorum.is_fixed
         if isinstance(cluster, SetsQuorum) and is_variable:
-            view.choices["k"] = [str(k) for k in self._engine.quorums(status.quorum.followers)]
+            quorums = self._only_quorums or self._engine.quorums(status.quorum.followers)
+            view.choices["k"] = [str(k) for k in quorums]
         if isinstance(cluster, SetsLinks) and self._may_inject:
             view.choices["delays"] = [*self._delay_choices]
         if isinstance(cluster, RanksFollowers) and status.leader_url:
@@ -170,6 +177,12 @@ class Controller:
                 self._faulted.add(click.value)
                 self._apply(action, click.value)
         return None
+
+    def adopt_quorum(self, k: int) -> None:
+        """Have the cleanup undo a k from Locust's form, like that of a click."""
+        if isinstance(self._cluster, AdoptsQuorum):
+            with self._lock, suppress(ClusterError):
+                self._cluster.adopt_quorum(k)
 
     def _apply(self, action: str, name: str) -> None:
         apply_action(action, self._cluster, name)

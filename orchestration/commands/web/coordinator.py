@@ -67,7 +67,7 @@ class PageCoordinator:
         )
         replace_file(folder / live.PAGE_FILE, page.encode())
         self._poll()
-        self._target = model.view.leader_url
+        self._target = model.view.load_url
 
     def watch(self) -> None:
         while not self.is_stopping.wait(POLL_S):
@@ -76,6 +76,8 @@ class PageCoordinator:
     def listen(self, channel: Channel[live.Message]) -> None:
         """Handle Locust's messages until it exits."""
         for message in channel.valid_messages():
+            if isinstance(message, live.Offered) and message.write_quorum is not None:
+                self._controller.adopt_quorum(message.write_quorum)
             with self._updating_state() as at_s:
                 if isinstance(message, Click):
                     try:
@@ -95,7 +97,7 @@ class PageCoordinator:
     def carry_out_next(self) -> None:
         """Carry out a click if one comes soon, and keep the load on the leader."""
         try:
-            if self._model.view.leader_url not in {"", self._target}:
+            if self._model.view.load_url not in {"", self._target}:
                 self._steer()
             click = self.clicks.get(timeout=POLL_S)
             if click != OPENED:
@@ -135,7 +137,7 @@ class PageCoordinator:
 
     def _steer(self, load: float | None = None, k: int | None = None) -> None:
         """Send the load, which is a rate or a number of users, to the current leader."""
-        self._target = self._model.view.leader_url or self._target
+        self._target = self._model.view.load_url or self._target
         if k is None and self._engine.quorum_is_of == "client":
             k = self._model.view.k
         self.may_start_load &= load is None

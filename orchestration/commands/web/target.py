@@ -54,10 +54,10 @@ def open_target(
 def _open(
     request: ClusterRequest, context: ClusterContext, stack: ExitStack, own_workload: str
 ) -> Target:
-    spec, _, only_quorums = resolve_cluster(request)
+    spec, _, only_quorums = resolve_cluster(request, context=context)
     engine = find(spec.engine)
     is_attached = spec.attached is not None
-    if only_quorums or (request.quorum_command and engine.quorum_is_of == "client"):
+    if engine.quorum_is_of == "client" and (only_quorums or request.quorum_command):
         option = "--set-quorum" if request.quorum_command else "--ack"
         raise UsageError(
             f"The live page cannot use {option} with an existing {engine.display_name} cluster. "
@@ -66,7 +66,7 @@ def _open(
     engine.check_installation(spec)
     if not is_attached and (why_not := availability(engine).why_not):
         raise ClusterError(why_not)
-    ask_consent(spec, request, own_workload=own_workload)
+    ask_consent(spec, request, context, own_workload=own_workload)
     context = replace(
         context,
         data_dir=context.data_dir if engine.uses_disk(spec.ack) else None,

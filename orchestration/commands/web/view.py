@@ -32,6 +32,7 @@ class View:
     """The cluster at one moment. Without a leader, k and the delays are the last known ones.
 
     Attributes:
+        load_url: the address of the leader at which the load has that k.
         delays: in the syntax of ``--delay``; empty if no delays are injected.
         waits: for each k from 0, the median wait in ms, and the zone that it usually waits for.
         choices: the values that a click may set, by action.
@@ -41,6 +42,7 @@ class View:
 
     cards: list[Card] = field(default_factory=list)
     leader_url: str = ""
+    load_url: str = ""
     k: int = 0
     quorum_setting: QuorumSetting | None = None
     delays: str = ""

@@ -7,6 +7,7 @@ from orchestration.commands.web.target import Target
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
 from orchestration.config.target import PASSWORD_VARIABLE
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import RunsScripts
 from orchestration.engines.interface.registry import find
 from orchestration.errors import UsageError
@@ -64,6 +65,8 @@ def locust_command(
     if custom is not None and custom.kind == "locust":
         host = custom.host
     options += [f"--host={host}"] if host else []
+    if isinstance(target.cluster, AttachedCluster) and target.cluster.key_prefix:
+        options.append(f"--key-prefix={target.cluster.key_prefix}")
     if custom is None:
         return [sys.executable, "-m", "locust", "-f", str(locustfile_path("writes")), *options]
     return [*PROGRAM, f"--locustfile={custom.path}", *options, "--", *custom.arguments]

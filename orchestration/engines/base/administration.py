@@ -11,6 +11,7 @@ import msgspec
 
 from orchestration.engines.base import failover_wording as wording
 from orchestration.engines.base import faults
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.derived_status import status_of
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.interface.administration import (
@@ -26,14 +27,18 @@ from orchestration.engines.interface.administration import (
     Refusal,
     StatusReport,
 )
-from orchestration.engines.interface.capabilities import PrefersFollower
+from orchestration.engines.interface.capabilities import (
+    PrefersFollower,
+    ShowsQuorum,
+    quorum_setting_of,
+)
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.polling import holds_within, wait_until
 from orchestration.engines.interface.protocol import Cluster, FailoverCluster, for_failovers
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
-from orchestration.engines.interface.status import ClusterStatus, NodeState, NodeStatus
+from orchestration.engines.interface.status import ClusterStatus, Leftover, NodeState, NodeStatus
 from orchestration.errors import ClusterError, UsageError, bad_value
 from orchestration.system.terminal import print_note
 from orchestration.text import count, ms, plural
@@ -66,15 +71,35 @@ class ClusterAdministration(Administration):
 
     # --- status and parity ----------------------------------------------------------------------
 
+    def leftover(self) -> Leftover | None:
+        return self._cluster.leftover() if isinstance(self._cluster, AttachedCluster) else None
+
+    def _shortage(self) -> str:
+        """Say so if an existing cluster has too few followers for its k."""
+        if not isinstance(self._cluster, ShowsQuorum):
+            return ""
+        k, setting = self._cluster.configured_quorum(), quorum_setting_of(self._cluster)
+        available = len(setting.names) if setting else self._cluster.quorum().followers
+        if available >= k:
+            return ""
+        return (
+            f"The cluster has k={k}, but {count(available, self._follower_noun)} that can "
+            f"acknowledge a commit. Until more are connected, {self._engine.manual.too_few}."
+        )
+
     def report_status(self) -> StatusReport:
         if self._spec.attached:
             self._cluster.quorum()  # raises the reason, such as a wrong password
+        problems = []
         status = status_of(self._cluster)
+        if isinstance(self._cluster, ShowsQuorum) and (shortage := self._shortage()):
+            quorum = status.quorum._replace(k=self._cluster.configured_quorum())
+            status, problems = msgspec.structs.replace(status, quorum=quorum), [shortage]
         followers = count(status.quorum.followers, self._follower_noun)
         title = f"{self._engine.name}: write quorum k={status.quorum.k} of {followers}"
         if self._engine.quorum_is_of == "client" and not status.quorum.is_fixed:
             title = f"{self._engine.name}: {followers}; each client chooses its write quorum"
-        problems = [_describe_problem(node) for node in status.nodes if node.state != NodeState.UP]
+        problems += [_describe_problem(node) for node in status.nodes if node.state != NodeState.UP]
         if not status.leader_url:
             problems.append(f"The cluster has no reachable {self._leader_noun}.")
         return StatusReport(
@@ -89,6 +114,8 @@ class ClusterAdministration(Administration):
             self._cluster.check()
             return self._cluster.compare(say)
         self._cluster.quorum()
+        if shortage := self._shortage():
+            raise ClusterError(shortage)
         # Only the data of a run is ever read from an existing cluster, and there is none now.
         detail = "only log positions were compared"
         return Parity.of(

@@ -1,21 +1,13 @@
-"""Existing clusters, which a command uses and then leaves as it found them.
-
-Invariant: a setting is in the cleanup journal before it is changed, and all writes go into a place
-that did not exist before. So either `stop` or a later command can undo a run.
-"""
+"""Existing clusters: which replicas count, what their owner is told, and how a run starts."""
 
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
-from functools import cached_property, partial
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
-from orchestration.engines.base import journal
-from orchestration.engines.base import released_journal as released
-from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.changes import RestoredCluster
 from orchestration.engines.base.derived_status import observe
 from orchestration.engines.base.quorum_command import (
     ClientQuorumCommand,
-    QuorumCommand,
     ServerQuorumCommand,
     refuse_unrestored,
 )
@@ -34,7 +26,7 @@ from orchestration.engines.interface.replica_check import (
     nothing_compared,
 )
 from orchestration.engines.interface.revealed import Revealed
-from orchestration.engines.interface.spec import Attached, ClusterSpec
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import (
     ClusterInfo,
     ClusterStatus,
@@ -56,45 +48,24 @@ class Replica(NamedTuple):
     why_unfit: str = ""
 
 
-class AttachedCluster(BaseCluster):
+class AttachedCluster(RestoredCluster):
     """The deployment at ``location.url``.
 
     All writes go into a place of our own (a schema, or keys with a prefix), which must not exist
-    before. `start` checks all privileges before the first write, and records settings on disk
-    before they change. If this process is killed, the next command restores them. `stop` undoes
-    each change even if others cannot be undone.
+    before. `start` checks all privileges before the first write.
+
+    Attributes:
+        key_prefix: what the load must put before its keys, unless its driver has a place for them.
     """
 
-    settings_of_k: ClassVar[int] = 1
-    """How many of the first entries of `setting` are settings of the server."""
+    key_prefix = ""
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        assert isinstance(spec.location, Attached)  # noqa: S101 - see `create_cluster`
         super().__init__(engine, spec, context)
-        self.location = spec.location
-        # What `setting` returned, from `start` until it is restored.
-        self._original_setting: dict[str, str] | None = None
         self._last_status: ClusterStatus | None = None
         self._counted: list[str] | None = None
-        self._quorum_command: QuorumCommand | None = None
 
     # --- what an engine defines ------------------------------------------------------------------
-
-    @property
-    @abstractmethod
-    def place(self) -> str:
-        """Where all writes go, such as "the schema quorumeter"."""
-
-    @abstractmethod
-    def has_place(self) -> bool:
-        """Whether the place exists and holds anything."""
-
-    @abstractmethod
-    def make_place(self) -> None: ...
-
-    @abstractmethod
-    def remove_place(self) -> None:
-        """Remove what we wrote, and the place if nothing else is in it."""
 
     @abstractmethod
     def quorum(self) -> Quorum:
@@ -131,54 +102,17 @@ class AttachedCluster(BaseCluster):
         """
 
     def only_quorums(self) -> tuple[int, ...]:
-        """The values of k that the level of ``--ack`` has here; empty if it has all."""
+        """The values of k that the run can have here; empty if it can have all."""
         return ()
 
     def why_fixed(self) -> str:
-        """Why k cannot be changed, as a clause; "" if it can."""
+        """Why the setting for k cannot be changed, as a clause; "" if it can."""
         return ""
 
-    def setting(self) -> Mapping[str, str]:
-        """The server's setting for k with its present value, then any others that `restore` needs.
-
-        Empty if the server has no such setting, or we may not change it.
-        """
-        return {}
-
-    def restore(self, setting: Mapping[str, str]) -> None:
-        """Restore what `setting` returned. Keep a change that is recognizably the owner's."""
-
-    def by_hand(self, setting: Mapping[str, str]) -> str:
-        """The commands with which the owner can clean up and restore the setting."""
-        del setting
-        return f"remove {self.place}"
-
-    @cached_property
-    def journal_key(self) -> str:
-        """What identifies this cluster in the cleanup journal.
-
-        It is the leader's URL, because a setting is changed on one server.
-        """
-        return released.key_in_use(self.location.url, self.leader_url, journal.recorded_settings)
-
-    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
-        """Return the steps that undo a run. Each is tried even if an earlier one fails.
-
-        Raises:
-            ClusterError: No step can succeed.
-        """
-        self.check()  # if the server hangs, wait for it only once
-        if not setting:
-            return [self._remove_place]
-        # The setting comes first, because commits that wait for a follower lock the place.
-        return [partial(self.restore, setting), self._remove_place]
-
-    def describe_recovery(self, setting: Mapping[str, str]) -> str:
-        """Report what was cleaned up after a killed run."""
-        del setting
-        return (
-            f"An earlier run on {self.leader_url} did not finish its cleanup. Removed {self.place}."
-        )
+    @property
+    def load_url(self) -> str:
+        """The leader's address for a load that is to have the k of the last `set_quorum`."""
+        return self.leader_url
 
     # --- the methods of `Cluster` ---------------------------------------------------------------
 
@@ -280,10 +214,9 @@ class AttachedCluster(BaseCluster):
             why = self.why_fixed()
             stays = f"The write quorum stays at k={quorum.k} because {why}. {self.how_to_vary()}"
             return stays.rstrip() if why else ""
-        # After a killed run the server may still have our value. The journal has the owner's.
-        owners_settings = self._noted() or self.setting()
-        changed = list(owners_settings.items())[: self.settings_of_k]
-        to_restore = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        to_restore = self.describe_original(self.setting())
+        if to_restore and (record := self.stored_record()) and record.changed:
+            to_restore = self.describe_original(record.original)  # the server has a run's value
         method = ""
         if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
             refuse_unrestored(self, self.journal_key)
@@ -311,15 +244,22 @@ class AttachedCluster(BaseCluster):
         Raises:
             ClusterError: The deployment cannot be measured, or the place exists already.
         """
-        self._clean_up_after_a_kill()
-        self.quorum()
+        self.quorum()  # first, because not even a cleanup may write to a follower
+        with self.taking_over():
+            self._prepare()
+        self.begin()
+
+    def _prepare(self) -> None:
         self._counted = self.counted()
         self.examine()
         if self.has_place():
+            check = ""
+            if isinstance(self, ShowsQuorum):
+                check = f" Check that k={self.configured_quorum()} is the value that you want."
             raise ClusterError(
                 f"Cannot start: {self.leader_url} already contains {self.place}, and there is "
-                "no record of an earlier run with this URL. If you do not need that data, "
-                f"remove it with: {self.by_hand({})}"
+                f"no record of an earlier run. A run may be in progress or have been killed.{check}"
+                f" If you do not need that data, remove it with:{self.steps()}"
             )
         if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
             refuse_unrestored(self, self.journal_key)
@@ -330,34 +270,14 @@ class AttachedCluster(BaseCluster):
             self._quorum_command = ClientQuorumCommand(
                 command, self, self.context, self.journal_key
             )
-        self._record_setting(dict(self.setting()))
-        self.make_place()
 
     def stop(self) -> None:
-        """Remove what was written, and restore the setting.
-
-        Raises:
-            ClusterError: Something is left; the message says what to do.
-        """
-        command, self._quorum_command = self._quorum_command, None
-        problems = []
-        try:
-            if command:  # first, because a manager can be reachable when this server is not
-                command.restore()
-        except ClusterError as problem:
-            problems.append(str(problem))
-        try:
-            if self._original_setting is not None:
-                self._leave(self._original_setting)
-                self._original_setting = None
-        except ClusterError as problem:
-            problems.append(str(problem))
-        if problems:
-            raise ClusterError("\n".join(problems))
+        super().stop()
         self._counted = None
 
     def set_quorum(self, k: int) -> None:
         """Refuse a k that the deployment cannot have, and run the user's command, if any."""
+        self.check_quorum_unchanged()
         quorum = self.quorum()
         if quorum.is_fixed and k != quorum.k:
             raise bad_value("k", k, f"{quorum.k}, because k cannot be changed on this cluster")
@@ -370,11 +290,6 @@ class AttachedCluster(BaseCluster):
             )
         if self._quorum_command:
             self._quorum_command.set(k)
-
-    def check_quorum_unchanged(self) -> None:
-        """Raise `ClusterError` if a manager has changed k since `set_quorum`."""
-        if self._quorum_command:
-            self._quorum_command.check_unchanged()
 
     def status(self) -> ClusterStatus:
         self._last_status = observe(self, self._last_status)
@@ -409,47 +324,6 @@ class AttachedCluster(BaseCluster):
 
     def _positions(self) -> Positions:
         return positions_of(self) or Positions(0, ())
-
-    # --- leaving no trace -----------------------------------------------------------------------
-
-    def _record_setting(self, setting: dict[str, str]) -> None:
-        journal.record_settings(self.journal_key, setting)
-        self._original_setting = setting
-
-    def _clean_up_after_a_kill(self) -> None:
-        if (setting := self._noted()) is not None:
-            self._leave(setting)
-            self.context.say(self.describe_recovery(setting))
-
-    def _noted(self) -> dict[str, str] | None:
-        """The setting to restore, also after a killed run; None if nothing was changed."""
-        return journal.recorded_settings(self.journal_key)
-
-    def _leave(self, setting: Mapping[str, str]) -> None:
-        """Undo each change, even if others cannot be undone; the journal entry then remains."""
-        problems = []
-        try:
-            steps = self.cleanup_steps(setting)
-        except ClusterError as problem:
-            problems = [str(problem)]
-            steps = []
-        for step in steps:
-            try:
-                step()
-            except ClusterError as problem:
-                problems.append(str(problem))
-        if problems:
-            reasons = "; ".join(problem.rstrip(". \n") for problem in problems)
-            raise ClusterError(
-                f"Cleanup of {self.leader_url} failed: {reasons}. The next command that "
-                "attaches to this URL will retry. To clean up manually, run: "
-                f"{self.by_hand(setting)}"
-            )
-        journal.forget_settings(self.journal_key)
-
-    def _remove_place(self) -> None:
-        if self.has_place():
-            self.remove_place()
 
 
 def _as_late(replica: ReplicaParity) -> ReplicaParity:

@@ -1,8 +1,9 @@
 """The connections that a cluster keeps open to its servers, with a client library."""
 
+import copy
 import weakref
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.interface.context import ClusterContext
@@ -28,6 +29,15 @@ class ConnectedCluster(BaseCluster, Generic[C]):
             super().stop()  # type: ignore[safe-super] # the next base class defines it
         finally:
             close_all(self._connections)
+
+    def apart(self) -> Self:
+        """Return a copy with connections of its own, for another thread."""
+        other = copy.copy(self)
+        other._connections = {}  # noqa: SLF001 - of this class
+        return other
+
+    def disconnect(self) -> None:
+        close_all(self._connections)
 
     def _forget(self, url: str) -> None:
         if url in self._connections:

@@ -2,8 +2,8 @@
 
 Nodes normally exit with the process that started them, but not if they are frozen, and on some
 systems not at all. An existing cluster keeps its partitions and its changed settings. `recover`
-undoes the faults before every command. Settings are restored by the next command that attaches to
-the same cluster, because that can require a password. A user's own command is only shown, and never
+undoes the faults before every command. Settings are restored by the next run on the same cluster
+(see `changes`), because that can require a password. A user's own command is only shown, and never
 run from here. `abandoned_tables` lists what drills left.
 """
 
@@ -23,7 +23,7 @@ from orchestration.engines.base import released_journal as released
 from orchestration.engines.base.state import make_folder, replace_file, state_folder
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.status import Node
-from orchestration.errors import ClusterError, QuorumeterError
+from orchestration.errors import InUseError, QuorumeterError
 from orchestration.input_files import STATE, read_bytes
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
@@ -61,6 +61,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
         partitioned: by name, the URLs of the nodes that may have to be reconnected.
         engine: the engine of these nodes.
         reminder: what the next command prints, if only the user can restore the settings.
+        run: the `Record.run` of the owner.
     """
 
     owner: ProcessMark
@@ -69,27 +70,37 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     partitioned: dict[str, str] = {}
     engine: str = ""
     reminder: str = ""
+    run: str = ""
 
 
-def record_settings(cluster: str, settings: Mapping[str, str], reminder: str = "") -> None:
+def record_settings(
+    cluster: str, settings: Mapping[str, str], reminder: str = "", run: str = ""
+) -> None:
     """Save a cluster's settings before any of them is changed."""
     owner = processes.mark(os.getpid())
-    _write(path_of(cluster), Entry(owner=owner, settings=dict(settings), reminder=reminder))
+    _write(
+        path_of(cluster), Entry(owner=owner, settings=dict(settings), reminder=reminder, run=run)
+    )
 
 
 def recorded_settings(cluster: str) -> dict[str, str] | None:
     """Return the settings that have yet to be restored; None if there are none.
 
     Raises:
-        ClusterError: Another process is still using the cluster.
+        InUseError: Another process is still using the cluster.
     """
     entry = _read(path_of(cluster)) or _read(released.settings_path(state_folder(), cluster))
     if entry is not None and processes.is_another(entry.owner):
-        raise ClusterError(
+        raise InUseError(
             f"Another quorumeter command (process {entry.owner.pid}) is using this cluster. "
             "Wait for it to finish, then try again."
         )
     return None if entry is None else entry.settings
+
+
+def recorded_run(cluster: str) -> str:
+    entry = _read(path_of(cluster))
+    return entry.run if entry else ""
 
 
 def forget_settings(cluster: str) -> None:

@@ -17,7 +17,7 @@ from orchestration.engines.interface.capabilities import (
     quorum_setting_of,
 )
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.polling import holds_within, with_retries
 from orchestration.errors import ClusterError
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.system import user_command
@@ -25,8 +25,11 @@ from orchestration.text import count, exact
 
 COMMAND_TIMEOUT_S = 120.0
 EFFECT_TIMEOUT_S = 60.0
+# Patroni looks at its cluster every 10 s by default.
+MANAGER_CYCLE_S = 21.0
 # A manager can pass through other lists of followers on its way to the final one.
 STABLE_S: Final = 0.5
+_UNKNOWN: Final = -1
 SHOWN_LINES: Final = 5
 SHOWN_CHARACTERS: Final = 1_000
 # The command inherits the manager's credentials as well as the database's, and may print them.
@@ -41,29 +44,32 @@ class QuorumCommand(ABC):
     """
 
     def __init__(self, command: str, original: int, context: ClusterContext, key: str) -> None:
-        self._command, self._original, self._context, self._key = command, original, context, key
-        self._by_hand = shell.with_variables(command, self._variables(self._original), Path.cwd())
+        self._command, self.original, self._context, self._key = command, original, context, key
+        self._by_hand = shell.with_variables(command, self._variables(self.original), Path.cwd())
         journal.record_settings(
             _journal_key(key),
-            {"k": str(self._original), "by_hand": self._by_hand},
-            reminder=f"A run on {key} ended before it restored k={self._original}. Unless you "
+            {"k": str(self.original), "by_hand": self._by_hand},
+            reminder=f"A run on {key} ended before it restored k={self.original}. Unless you "
             f"have restored it since, run: {self._by_hand}",
         )
+        context.say(f"If this run is killed, restore k={original} with:\n  {self._by_hand}")
 
     @abstractmethod
     def set(self, k: int) -> None:
         """Put k into effect before a trial."""
 
-    @abstractmethod
-    def check_unchanged(self) -> None:
-        """Raise `ClusterError` if the trial since `set` is known to have had another k."""
+    def check_unchanged(self) -> None:  # noqa: B027 - not every server shows it
+        """Raise `ClusterError` if k is no longer the one that was set."""
+
+    def check_trial(self) -> None:  # noqa: B027 - as above
+        """Raise `ClusterError` if the load since `set` is known to have had another k."""
 
     @abstractmethod
     def restore(self) -> None:
         """Set the original k, or raise a `ClusterError` with the command to run."""
 
     def _variables(self, k: int) -> dict[str, str]:
-        return {"QUORUMETER_K": str(k), "QUORUMETER_ORIGINAL_K": str(self._original)}
+        return {"QUORUMETER_K": str(k), "QUORUMETER_ORIGINAL_K": str(self.original)}
 
     def _run(self, k: int) -> str:
         """Run the command, and return its last lines as the end of an error message."""
@@ -103,7 +109,7 @@ class ServerQuorumCommand(QuorumCommand):
         self, command: str, cluster: ShowsQuorum, context: ClusterContext, key: str
     ) -> None:
         super().__init__(command, cluster.configured_quorum(), context, key)
-        self._cluster, self._requested = cluster, self._original
+        self._cluster, self._requested = cluster, self.original
 
     def set(self, k: int) -> None:
         """Return once the server shows k.
@@ -114,19 +120,20 @@ class ServerQuorumCommand(QuorumCommand):
         # After a failed command, the manager may still be about to apply another k.
         if k == self._requested == self._shown():
             return
-        self._requested = -1
+        self._requested = _UNKNOWN
         output = self._run(k)
-        if not holds_within(EFFECT_TIMEOUT_S, lambda: self._has_settled(k)):
-            raise ClusterError(
-                f"The --set-quorum command succeeded for k={k}, but that k was not in effect after "
-                f"{exact(EFFECT_TIMEOUT_S)} s. Check that it changes this cluster, and that the "
-                f"manager can use enough followers.{output}"
-            )
+        deadline_s = time.monotonic() + EFFECT_TIMEOUT_S
+        while not with_retries(lambda: self._has_settled(k)):
+            if time.monotonic() > deadline_s:
+                raise ClusterError(
+                    f"The --set-quorum command succeeded for k={k}, but that k was not in effect "
+                    f"after {exact(EFFECT_TIMEOUT_S)} s. Check that it changes this cluster, and "
+                    f"that the manager can use enough followers.{output}"
+                )
         self._requested = k
 
     def check_unchanged(self) -> None:
-        """Raise `ClusterError` if k is no longer the one that was set."""
-        if (shown := self._shown()) not in {None, self._requested}:
+        if self._requested != _UNKNOWN and (shown := self._shown()) not in {None, self._requested}:
             raise ClusterError(
                 f"The write quorum changed from k={self._requested} to k={shown} during a trial, "
                 "which is therefore discarded. A manager may lower k when a follower fails. Check "
@@ -139,7 +146,14 @@ class ServerQuorumCommand(QuorumCommand):
         Raises:
             ClusterError: The server does not show it; the message has the command to run.
         """
-        k = self._original
+        k = self.original
+        if self._is_overridden():
+            self._context.say(
+                "The write quorum was changed outside this run, and that change is kept. To "
+                f"return to the original k={k}, run: {self._by_hand}"
+            )
+            journal.forget_settings(_journal_key(self._key))
+            return
         if self._requested != k:
             self._context.say(f"Restoring k={k} with the --set-quorum command.")
         try:
@@ -157,6 +171,20 @@ class ServerQuorumCommand(QuorumCommand):
             )
         journal.forget_settings(_journal_key(self._key))
 
+    def _is_overridden(self) -> bool:
+        """Whether someone else has changed k.
+
+        While a follower is down, a manager lowers k but keeps the run's in its configuration.
+        """
+        requested, shown = self._requested, self._shown()
+        if requested in {_UNKNOWN, shown} or shown is None:
+            return False
+
+        def is_explained() -> bool:
+            return self._shown() != shown or self._cluster.quorum().followers < requested
+
+        return shown > requested or not holds_within(MANAGER_CYCLE_S, is_explained)
+
     def _shown(self) -> int | None:
         with suppress(ClusterError):
             return self._cluster.configured_quorum()
@@ -166,9 +194,9 @@ class ServerQuorumCommand(QuorumCommand):
         setting = quorum_setting_of(self._cluster)
         time.sleep(STABLE_S)
         # While the original k is restored, its followers may be down.
-        has_followers = not setting or len(setting.names) >= k or k == self._original
+        has_followers = not setting or len(setting.names) >= k or k == self.original
         is_stable = setting == quorum_setting_of(self._cluster)
-        return has_followers and is_stable and self._shown() == k
+        return has_followers and is_stable and self._cluster.configured_quorum() == k
 
 
 class ClientQuorumCommand(QuorumCommand):
@@ -186,7 +214,7 @@ class ClientQuorumCommand(QuorumCommand):
         self._apply(k)
         self._waits_before = self._cluster.client_waits()
 
-    def check_unchanged(self) -> None:
+    def check_trial(self) -> None:
         waits = self._cluster.client_waits() - self._waits_before
         if self._applied and not waits:
             raise ClusterError(
@@ -201,7 +229,7 @@ class ClientQuorumCommand(QuorumCommand):
             )
 
     def restore(self) -> None:
-        k = self._original
+        k = self.original
         if self._applied != k:
             self._context.say(f"Restoring k={k} with the --set-quorum command.")
         try:

@@ -10,7 +10,7 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.errors import ClusterError
+from orchestration.errors import CleanupError, ClusterError, QuorumeterError
 
 
 def new_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
@@ -25,20 +25,27 @@ def new_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> C
 @contextmanager
 def running_cluster(cluster: Cluster, context: ClusterContext) -> Iterator[Cluster]:
     """Like `open_cluster`, for a cluster that has already been created."""
+    is_stopped = False
     try:
         with without_client_variables(cluster):
             cluster.start()
             yield cluster
-    except BaseException:
-        # The first error is the one to report, but the user must learn what is left to clean up.
+        with context.held():
+            is_stopped = True
+            cluster.stop()
+    except BaseException as error:
+        if is_stopped:
+            raise
         with context.held():
             try:
                 cluster.stop()
             except ClusterError as problem:
+                # The first error is the one to raise, unless a user's cluster remains changed.
+                if isinstance(problem, CleanupError) and isinstance(error, QuorumeterError):
+                    context.say(str(error))
+                    raise
                 context.say(str(problem))
         raise
-    with context.held():
-        cluster.stop()
 
 
 @contextmanager

@@ -14,6 +14,7 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import Leftover
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,6 +136,10 @@ class Administration(Protocol):
     """Every method raises `ClusterError` if too few nodes are reachable for an answer."""
 
     def report_status(self) -> StatusReport: ...
+
+    def leftover(self) -> Leftover | None:
+        """Return what a run has changed in the cluster and not undone."""
+        return None
 
     def reachable_nodes(self) -> NodeTable | None:
         """Return what can still be shown after `report_status` has failed."""

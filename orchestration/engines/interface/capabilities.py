@@ -17,6 +17,7 @@ from orchestration.engines.interface.status import (
     ClusterStatus,
     Positions,
     Promotion,
+    Quorum,
     Written,
 )
 from orchestration.errors import RefusedError
@@ -34,6 +35,14 @@ class SetsQuorum(Protocol):
 
         Returns once k is in force. It does not wait for followers that are down.
         """
+
+
+@runtime_checkable
+class AdoptsQuorum(Protocol):
+    """An existing cluster on which the load generator can set k too."""
+
+    def adopt_quorum(self, k: int) -> None:
+        """If this k is in force, treat it as the run's change, and not as the owner's."""
 
 
 @runtime_checkable
@@ -167,6 +176,8 @@ class ShowsQuorum(Protocol):
 
     def configured_quorum(self) -> int:
         """Return the k in the leader's settings, even if fewer followers are connected."""
+
+    def quorum(self) -> Quorum: ...
 
 
 @runtime_checkable

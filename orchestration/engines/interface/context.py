@@ -24,6 +24,10 @@ class ClusterContext:
         key_tag: a text in every key that the command writes to an existing cluster. Such keys are
             deleted at the end.
         planned_bytes: about how much the load will write at most; 0 if that is unknown.
+        planned_quorums: the values of k that the command will set; empty if that is unknown.
+        follows_load_url: whether the load connects to `AttachedCluster.load_url`, which the user's
+            application does not.
+        keeps_key_names: whether the load's keys should get no `AttachedCluster.key_prefix`.
         changes_other_data: whether the load is the user's own, and so can write anywhere.
         held: returns a context manager that defers stop signals, such as between starting a
             process and recording its pid.
@@ -40,6 +44,9 @@ class ClusterContext:
     may_fail: bool = False
     key_tag: str = ""
     planned_bytes: int = 0
+    planned_quorums: tuple[int, ...] = ()
+    follows_load_url: bool = False
+    keeps_key_names: bool = False
     changes_other_data: bool = False
     held: Callable[[], AbstractContextManager[None]] = nullcontext
     say: Callable[[str], None] = lambda _: None

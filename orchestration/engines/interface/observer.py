@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
     from orchestration.engines.interface.revealed import Revealed
+    from orchestration.engines.interface.status import Leftover
 
 
 @dataclass(slots=True)
@@ -65,6 +66,8 @@ class Observer(Protocol):
 
     @property
     def leader_url(self) -> str: ...
+
+    def leftover(self) -> Leftover | None: ...
 
     def state(self) -> ReplicationState: ...
 

@@ -2,11 +2,17 @@
 
 import time
 from collections.abc import Callable
+from typing import TypeVar
 
 from orchestration.errors import ClusterError
 from orchestration.text import exact
 
 POLL_S = 0.02
+# For how long a call to a user's cluster is tried again. The last attempt can end later.
+RETRY_S = 15.0
+RETRY_PAUSE_S = 0.5
+
+T = TypeVar("T")
 
 
 def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 30.0) -> None:
@@ -36,3 +42,17 @@ def holds_within(timeout_s: float, condition: Callable[[], bool]) -> bool:
     except ClusterError:
         return False
     return True
+
+
+def with_retries(
+    call: Callable[[], T], is_transient: Callable[[ClusterError], bool] = lambda _: True
+) -> T:
+    """Repeat a call while it raises `ClusterError`. After `RETRY_S`, raise the last error."""
+    deadline_s = time.monotonic() + RETRY_S
+    while True:
+        try:
+            return call()
+        except ClusterError as error:
+            if not is_transient(error) or time.monotonic() + RETRY_PAUSE_S > deadline_s:
+                raise
+        time.sleep(RETRY_PAUSE_S)

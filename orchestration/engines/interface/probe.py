@@ -102,6 +102,9 @@ class Session(Protocol):
         It changes nothing, and shares its rules with `AttachedCluster.examine`.
         """
 
+    def drill_tables(self) -> Collection[str]:
+        """Return names that begin with `TABLE_PREFIX`, in the database of this session."""
+
     def create(self) -> None:
         """Create the table, unless it exists."""
 

@@ -219,3 +219,10 @@ class Positions(NamedTuple):
 
     leader: int
     followers: tuple[FollowerPosition, ...]
+
+
+class Leftover(NamedTuple):
+    """What another run has changed in an existing cluster, and whether it is known to be alive."""
+
+    text: str
+    is_live: bool = False

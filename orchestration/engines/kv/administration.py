@@ -16,8 +16,10 @@ from orchestration.engines.interface.administration import (
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.spec import Attached, ClusterSpec
-from orchestration.engines.kv import failover
-from orchestration.engines.kv.client import NodeClient
+from orchestration.engines.interface.status import Leftover
+from orchestration.engines.kv import KV, failover
+from orchestration.engines.kv.attached import AttachedKvCluster
+from orchestration.engines.kv.client import NodeClient, newest_leader
 from orchestration.engines.kv.description import Target, describe_target, recorded_target, target_at
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.inspection import inspect
@@ -61,6 +63,16 @@ class KvAdministration(Administration):
             notes=notes,
             problems=[*filter(None, map(_describe_problem, document["nodes"]))],
         )
+
+    def leftover(self) -> Leftover | None:
+        with suppress(ClusterError):  # the command itself then reports the cluster's state
+            answers = self._control.healths(self._urls)
+            reachable = [url for url in answers if not isinstance(answers[url], ClusterError)]
+            if reachable:
+                location = Attached(newest_leader(answers) or reachable[0])
+                spec = ClusterSpec(engine=KV.name, location=location)
+                return AttachedKvCluster(spec, ClusterContext(), self._control).leftover()
+        return None
 
     def reachable_nodes(self) -> NodeTable | None:
         with suppress(ClusterError):

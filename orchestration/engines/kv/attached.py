@@ -1,11 +1,8 @@
 """An existing cluster of the built-in store, found through one of its nodes."""
 
-import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial
-
-import msgspec
+from functools import cached_property, partial
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.context import ClusterContext
@@ -13,33 +10,23 @@ from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.replica_check import Parity, compare_contents
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.engines.interface.status import ClusterStatus, Node, Quorum
-from orchestration.engines.kv.addresses import endpoint
+from orchestration.engines.interface.status import ClusterStatus, Leftover, Node, Promotion, Quorum
 from orchestration.engines.kv.client import (
     CONTROL_TIMEOUT_S,
     LOOK_TIMEOUT_S,
     Delays,
     NodeClient,
+    ask_at_once,
     by_url,
     newest_leader,
 )
 from orchestration.engines.kv.cluster import KvCluster
+from orchestration.engines.kv.original import ANY_DELAYS, PLAIN_KEY, QUORUM, NodeDelays, Original
+from orchestration.engines.kv.record import QUESTION_KEY, RECORD_KEY, RecordKey
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import network
-from orchestration.text import exact
 
 READY_TIMEOUT_S = 10.0
-
-
-# The key of k among the recorded settings. Every other key is the URL of a node.
-_QUORUM = "write_quorum"
-
-
-class _OriginalDelays(msgspec.Struct):
-    """A node's delays before they were changed. A restart changes its ID, and restores them."""
-
-    start_id: str
-    delays: Delays
 
 
 class AttachedKvCluster(KvCluster, AttachedCluster):
@@ -48,6 +35,8 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
     The write quorum is replicated, so it is restored on whichever node leads at the end. Each node
     has its own link delays.
     """
+
+    place = "the keys of the run"
 
     def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
         super().__init__(spec, context, control)
@@ -59,7 +48,7 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         self._nodes: tuple[Node, ...] = ()
         # Each node's URL as the others know it, mapped to the URL that works from here.
         self._urls: dict[str, str] = {}
-        self._cluster_id = ""
+        self._tag = context.key_tag or f"quorumeter-{self._run_name}-"
 
     @property
     def leader_url(self) -> str:
@@ -116,17 +105,28 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         return Revealed(cluster_id=cluster_id, quorum=self.quorum().k)
 
     def start(self) -> None:
-        """Find the nodes, wait until they accept writes, record the settings, and set the delays.
+        """Find the nodes, record the settings, and set the delays.
 
         Raises:
             ClusterError: No node is reachable, or no leader accepts writes.
         """
         self.find()
-        self._wait_until_ready()
-        cluster_id = self._control.status(self._leader_url).get("cluster_id")
-        self._cluster_id = str(cluster_id or self._leader_url)
         super().start()
         self._apply_links()
+
+    def examine(self) -> None:
+        """Wait until the nodes accept writes, and choose key names that the owner does not use."""
+        self._wait_until_ready()
+        self.key_prefix = self._tag
+        if not self.context.keeps_key_names:
+            return
+        if any(map(PLAIN_KEY.fullmatch, self._control.dump(self._leader_url))):
+            self.context.say(
+                "The cluster already has keys named key-N, so those of the workload get the prefix "
+                f"{self.key_prefix}"
+            )
+        else:
+            self.key_prefix = ""
 
     def _apply_links(self) -> None:
         if self.spec.delay_ms is not None:
@@ -134,14 +134,35 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
             self._set_delays(Delays(*self.spec.delay_ms, links=links))
 
     def _set_delays(self, delays: Delays) -> None:
-        url, setting = self._leader_url, self._original_setting
-        if setting is not None:
-            start_id = self._control.health(url).start_id
-            recorded = _delays_in(setting).get(url)
-            if recorded is None or recorded.start_id != start_id:
-                original = _OriginalDelays(start_id, self._control.delays(url))
-                self._record_setting(setting | {url: msgspec.json.encode(original).decode()})
-        super()._set_delays(delays)
+        url = self._leader_url
+        now = self._delays_at(url)
+        recorded = self._original.delays.get(url)
+        # After a restart, or a change by the owner, the node has new original delays.
+        if recorded != now and not (self.record and self.record.is_expected(url, now.text)):
+            self.add_original(url, now.text)
+        # The node normalizes the links, so the exact value is known only afterward.
+        with self.context.held():
+            self.expect({url: [now.text, ANY_DELAYS]})
+            super()._set_delays(delays)
+            self.expect({url: [self._delays_at(url).text]})
+
+    def _delays_at(self, url: str) -> NodeDelays:
+        return NodeDelays(self._control.health(url).start_id, self._control.delays(url))
+
+    def set_quorum(self, k: int) -> None:
+        with self.changing({QUORUM: str(k)}):
+            super().set_quorum(k)
+
+    def adopt_quorum(self, k: int) -> None:
+        if self.in_force() == {QUORUM: str(k)}:
+            self.expect({QUORUM: [str(k)]})
+
+    def promote_node(self, node_id: str, *, force: bool) -> Promotion:
+        promotion = super().promote_node(node_id, force=force)
+        if promotion.is_forced:  # it can lose our last change of k, like any write
+            with suppress(ClusterError):
+                self.expect({QUORUM: [self.in_force()[QUORUM]]})
+        return promotion
 
     def find(self, *, timeout_s: float = CONTROL_TIMEOUT_S) -> None:
         """Find leader and followers, and change nothing.
@@ -159,111 +180,107 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
 
     # --- what a run changes ---------------------------------------------------------------------
 
-    @property
+    @cached_property
     def journal_key(self) -> str:
-        return self._cluster_id
+        return str(self._control.status(self._leader_url).get("cluster_id") or self._leader_url)
+
+    def record_store(self) -> RecordKey:
+        return RecordKey(self._control, lambda: self._leader_url)
+
+    def leftover(self) -> Leftover | None:
+        with suppress(ClusterError):  # a follower has the record too
+            self.find(timeout_s=LOOK_TIMEOUT_S)
+        return super().leftover()
 
     @property
-    def place(self) -> str:
-        return f"the keys that contain {self.context.key_tag!r}"
+    def _original(self) -> Original:
+        return Original.of(self.record.original if self.record else {})
 
     def has_place(self) -> bool:
-        """Each run has a tag of its own, so no earlier data can be in the way."""
-        return False
+        """Each run has a tag of its own, so before it only the key of the record can be taken."""
+        if self._control.get(self._leader_url, RECORD_KEY) is not None:
+            return True
+        return self.record is not None and bool(self._test_keys())
 
     def make_place(self) -> None: ...
 
     def remove_place(self) -> None:
-        with _explained(f"Test keys that contain {self.context.key_tag!r} may remain"):
-            keys = self._control.dump(self._leader_url)
-            ours = [key for key in keys if self.context.key_tag in key]
-            self._control.delete_all(self._leader_url, ours)
+        self._control.delete_all(self._leader_url, [*self._test_keys(), QUESTION_KEY, RECORD_KEY])
+
+    def _test_keys(self) -> list[str]:
+        original, contents = self._original, self._control.dump(self._leader_url)
+        return [key for key, value in contents.items() if original.is_test_key(key, value)]
 
     def ack(self) -> str:
         return self._control.ack(self._leader_url)
 
-    def setting(self) -> Mapping[str, str]:
-        """The k that the owner set last. After a failover, a smaller k may be in force."""
+    def in_force(self) -> Mapping[str, str]:
+        """The k that was set last. After a failover, a smaller k may be in force."""
         wanted = self._control.status(self._leader_url).get("wanted")
-        return {_QUORUM: str(self.quorum().k if wanted is None else int(wanted))}
+        return {QUORUM: str(self.quorum().k if wanted is None else int(wanted))}
 
-    def _record_setting(self, setting: dict[str, str]) -> None:
-        try:
-            super()._record_setting(setting)
-        except OSError as problem:
-            if self._original_setting is None:
-                self.context.say(
-                    f"Cannot save the cluster's current settings ({problem.filename}: "
-                    f"{problem.strerror}). If this run is killed, the write quorum will not be "
-                    f"restored to k={setting[_QUORUM]}."
-                )
-            self._original_setting = setting
+    def setting(self) -> Mapping[str, str]:
+        url = self._leader_url
+        return Original(
+            k=int(self.in_force()[QUORUM]),
+            tag=self._tag,
+            has_plain_keys=not self.key_prefix,
+            isolates=self.context.may_fail,
+            delays={} if self.spec.delay_ms is None else {url: self._delays_at(url)},
+        ).as_setting()
+
+    def reconnect(self) -> None:
+        if self._original.isolates:
+            ask_at_once(self._all_urls(), partial(self._control.isolate, is_on=False))
+        self.lead(newest_leader(self._control.healths(self._all_urls())) or self._leader_url)
+
+    def _all_urls(self) -> list[str]:
+        return [self._leader_url, *self.follower_urls.values()]
 
     def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
-        steps: list[Callable[[], None]] = []
-        if not self._is_recovering:
-            steps += [partial(self._reconnect, node) for node in self._nodes]
-            steps.append(self._follow_leader)
-            if self.context.key_tag:
-                steps.append(self.remove_place)
-        steps.append(partial(self.restore, setting))
-        return steps + [
-            partial(self._restore_delays, *node) for node in _delays_in(setting).items()
-        ]
+        original = Original.of(setting)
+        steps = super().cleanup_steps(setting)
+        steps += [partial(self._restore_delays, *node) for node in original.delays.items()]
+        if original.isolates:
+            steps += [partial(self._check_connected, url) for url in self._all_urls()]
+        return steps
 
     def restore(self, setting: Mapping[str, str]) -> None:
-        with _explained(f"The write quorum was not restored to k={setting[_QUORUM]}"):
-            self.set_quorum(int(setting[_QUORUM]))
+        k = Original.of(setting).k
+
+        def is_ours() -> bool:
+            return self.record is not None and self.record.is_ours(QUORUM, self.in_force()[QUORUM])
+
+        with _explained(f"the write quorum was not restored to k={k}"):
+            if k is not None and is_ours():
+                self._control.set_quorum(self._leader_url, k)
+                if is_ours():
+                    raise ClusterError("the leader still reports the run's")
+
+    def _check_connected(self, url: str) -> None:
+        with _explained(f"{url} may still be isolated from the other nodes"):
+            if self._control.status(url, timeout_s=LOOK_TIMEOUT_S).get("isolated"):
+                raise ClusterError("it says so")
+
+    def _restore_delays(self, name: str, original: NodeDelays) -> None:
+        """A leader loses its changed delays when it restarts or is replaced."""
+        record, delays = self.record, original.delays
+        with _explained(f"the link delays were not restored (they were {original.range})"):
+            now = self._delays_at(self._leader_url)
+            if record is None or now.start_id != original.start_id:
+                return
+            if record.is_ours(name, now.text) or record.is_expected(name, ANY_DELAYS):
+                self._control.set_delays(self._leader_url, delays.range_ms, delays.links)
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
-        calls: list[tuple[str, Mapping[str, object]]] = [
-            (f"{node.url}/admin/isolation", {"isolated": False}) for node in self._nodes
-        ]
-        calls.append((f"{self._leader_url}/admin/quorum", {_QUORUM: int(setting[_QUORUM])}))
-        calls += [_call_for(url, original.delays) for url, original in _delays_in(setting).items()]
-        return "; ".join(_curl(*call) for call in calls)
+        original = Original.of(setting)
+        return original.by_hand(self._all_urls() if original.isolates else [self._leader_url])
 
     def describe_recovery(self, setting: Mapping[str, str]) -> str:
-        restored = f"the write quorum to k={setting[_QUORUM]}"
-        if original := _delays_in(setting).get(self._leader_url):
-            restored += f" and the link delays ({_delay_range(original.delays)})"
-        return (
-            "An earlier run on this cluster was killed before it could clean up. "
-            f"This run has restored {restored}."
-        )
-
-    @property
-    def _is_recovering(self) -> bool:
-        """Whether the cleanup is that of a killed run, and not of this one."""
-        return self._original_setting is None
-
-    def _reconnect(self, node: Node) -> None:
-        with _explained(f"{node.node_id} may still be isolated from the other nodes"):
-            self._control.isolate(node.url, is_on=False)
-
-    def _follow_leader(self) -> None:
-        urls = [self._leader_url, *self.follower_urls.values()]
-        self._leader_url = newest_leader(self._control.healths(urls)) or self._leader_url
-        if self._nodes:
-            with suppress(ClusterError):  # if it accepts no writes, the next steps report that
-                self._wait_until_ready()
-
-    def _restore_delays(self, url: str, original: _OriginalDelays) -> None:
-        with suppress(ClusterError):
-            if self._control.health(url).start_id != original.start_id:
-                return
-        delays = original.delays
-        try:
-            with _explained(
-                f"The link delays at {url} were not restored (they were {_delay_range(delays)})"
-            ):
-                self._control.set_delays(url, delays.range_ms, delays.links)
-        except ClusterError as problem:
-            if not self._is_recovering or endpoint(url) == endpoint(self._leader_url):
-                raise
-            # The node may no longer exist, and the others are usable without it.
-            command = _curl(*_call_for(url, delays))
-            self.context.say(f"{problem}. When the node is available again, run: {command}")
+        text = super().describe_recovery(setting)
+        if Original.of(setting).delays:
+            text += f" Its link delays are {self._delays_at(self._leader_url).range}."
+        return text
 
     # --- finding the nodes ----------------------------------------------------------------------
 
@@ -324,27 +341,6 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
             raise ClusterError(
                 f"{self._leader_url} reports an invalid URL for another node: {problem}"
             ) from problem
-
-
-def _delays_in(setting: Mapping[str, str]) -> dict[str, _OriginalDelays]:
-    return {
-        url: msgspec.json.decode(text, type=_OriginalDelays)
-        for url, text in setting.items()
-        if url != _QUORUM
-    }
-
-
-def _delay_range(delays: Delays) -> str:
-    return f"{exact(delays.min_delay_ms)} to {exact(delays.max_delay_ms)} ms"
-
-
-def _call_for(url: str, delays: Delays) -> tuple[str, Mapping[str, object]]:
-    values = {"min_delay_ms": delays.min_delay_ms, "max_delay_ms": delays.max_delay_ms}
-    return f"{url}/admin/delays", values | ({"links": delays.links} if delays.links else {})
-
-
-def _curl(url: str, values: Mapping[str, object]) -> str:
-    return f"curl -X POST {url} -H 'Content-Type: application/json' -d '{json.dumps(values)}'"
 
 
 @contextmanager

@@ -253,6 +253,15 @@ class NodeClient:
         except OutcomeUnknownError as error:  # as for any POST, but this one changes nothing
             raise ClusterError(str(error)) from error
 
+    @_of_a_node
+    def get(self, url: str, key: str) -> str | None:
+        """Return the value of a key on one node; None if it has none."""
+        path = f"/kv/{quote(key, safe='')}"
+        response = self._answer("GET", url, path)
+        if response.status_code == HTTPStatus.NOT_FOUND:
+            return None
+        return str(self._body_of(response, "GET", url, path)["value"])
+
     def put(self, url: str, key: str, value: str, *, timeout_s: float) -> dict[str, Any]:
         """Write a key; return the node's response once the write is acknowledged.
 
@@ -387,6 +396,10 @@ class NodeClient:
         timeout_s: float = CONTROL_TIMEOUT_S,
     ) -> dict[str, Any]:
         response = self._answer(method, url, path, json=json, timeout=timeout_s)
+        return self._body_of(response, method, url, path)
+
+    @staticmethod
+    def _body_of(response: httpx.Response, method: str, url: str, path: str) -> dict[str, Any]:
         try:
             body = response.json()
         except (ValueError, RecursionError):  # not JSON, or nested too deeply

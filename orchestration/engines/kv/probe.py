@@ -20,6 +20,7 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
+    TABLE_PREFIX,
     Probe,
     ProbeError,
     ServerInfo,
@@ -125,6 +126,9 @@ class KvSession:
         # A dump can be older than this session's write, so it proves only that a key is present.
         return {number for number in range(first, end) if self._has(number)}
 
+    def drill_tables(self) -> Collection[str]:
+        return {name.decode() for name in self._search(rb'"(%b\w{8}):0":' % TABLE_PREFIX.encode())}
+
     def drop(self) -> None:
         self._scan()
         numbers = compress(range(len(self._present)), self._present)
@@ -150,13 +154,15 @@ class KvSession:
         self._present[number] = True
 
     def _scan(self) -> None:
-        key = re.compile(rb'"%b:(\d{1,8})":' % self._table.encode())
+        for number in self._search(rb'"%b:(\d{1,8})":' % self._table.encode()):
+            self._remember(int(number))
+
+    def _search(self, key_pattern: bytes) -> Iterator[bytes]:
         text = b""
         with self._request("GET", "/dump") as response:
             while chunk := response.read(_CHUNK_BYTES):
                 text = text[-2 * len(self._table) :] + chunk  # a key can span two chunks
-                for number in key.findall(text):
-                    self._remember(int(number))
+                yield from re.findall(key_pattern, text)
 
     def _call(self, method: str, path: str, result: type[T], body: object = None) -> T:
         with self._request(method, path, body) as response:

@@ -428,11 +428,11 @@ class AttachedMongo(MongoServers, AttachedCluster):
         del setting
         return f'db.getSiblingDB("{DATABASE}").{COLLECTION}.drop()'
 
-    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+    def reconnect(self) -> None:
+        self.disconnect()
         # After a failover, only the new primary can drop the collection.
         with suppress(ClusterError):
             self.leader_url = find_primary(self.location.url, self.secret)
-        return super().cleanup_steps(setting)
 
 
 def _why_unfit(member: Mapping[str, Any]) -> str:

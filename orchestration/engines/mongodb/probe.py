@@ -17,6 +17,7 @@ from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
+    TABLE_PREFIX,
     Probe,
     ProbeError,
     Replication,
@@ -169,6 +170,11 @@ class MongoSession:
         if cursor.address and not self._parts.is_direct:
             self.server = join_host(*cursor.address)  # a read preference chooses for each read
         return numbers
+
+    def drill_tables(self) -> Collection[str]:
+        with _probe_errors(self._client):
+            query = {"name": {"$regex": f"^{TABLE_PREFIX}"}}
+            return self._collection.database.list_collection_names(filter=query)
 
     def drop(self) -> None:
         with _probe_errors(self._client):

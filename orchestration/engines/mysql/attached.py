@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import math
+import re
 import secrets
 from abc import abstractmethod
-from functools import cached_property
+from contextlib import suppress
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, ClassVar
+from urllib.parse import urlsplit
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.journal import recorded_settings
+from orchestration.engines.base.record import Record
 from orchestration.engines.base.released_journal import key_in_use
 from orchestration.engines.interface.status import Quorum
-from orchestration.engines.mysql import MARIADB, MYSQL, safety
+from orchestration.engines.mysql import MARIADB, MYSQL, record, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
 from orchestration.engines.mysql.dialect import dialect_seen
 from orchestration.engines.mysql.queries import (
     CREATE,
+    DENIED,
     TABLE,
     SemiSyncQueries,
     error_code,
@@ -27,7 +32,7 @@ from orchestration.errors import ClusterError
 from orchestration.text import series
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from orchestration.engines.interface.engine import Engine
     from orchestration.engines.interface.revealed import Revealed
@@ -42,8 +47,6 @@ STATEMENTS = (
     "UPDATE quorumeter.{0} SET value = ''",
     "DELETE FROM quorumeter.{0}",
 )
-# ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
-DENIED = frozenset({1044, 1142, 1227})
 FILTERED = f"{safety.FILTERED}. Use a staging system without that filter"
 
 
@@ -51,6 +54,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     """An existing deployment with semi-synchronous replication."""
 
     place = "the database quorumeter"
+    apply_timeout_s = 15.0
     monitor_privilege: ClassVar[str]
 
     @cached_property
@@ -59,11 +63,14 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     @cached_property
     def leader_url(self) -> str:
-        """The same URL for the whole run, so that the load goes where the settings are changed."""
+        """It stays the same until the cleanup, so the load goes where the settings are changed."""
         servers = self._address.servers
         if len(servers) == 1:
             return url_of(servers[0], self.location.url)
-        reasons = {server.url: self._why_not_primary(server.url) for server in servers}
+        return self._find_primary([server.url for server in servers])
+
+    def _find_primary(self, urls: Sequence[str]) -> str:
+        reasons = {url: self._why_not_primary(url) for url in urls}
         primaries = [url for url, reason in reasons.items() if not reason]
         for url in reasons.keys() - set(primaries):
             self._forget(url)
@@ -133,13 +140,19 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         if before is not None and self._last_logged() == before:
             self._ask(self.leader_url, "DROP DATABASE quorumeter")  # not logged either
             self.refuse_for(FILTERED)
+        self._ask(self.leader_url, record.CREATE)
         self._ask(self.leader_url, CREATE)
 
     def remove_place(self) -> None:
-        """Remove our table, and the database if nothing else is in it."""
-        self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}")
-        if not self._ask(self.leader_url, "SHOW TABLES FROM quorumeter"):
+        """Remove our tables, and the database if nothing else is in it."""
+        # An administrator can write to a replica, which would then differ from its primary.
+        if reason := self._why_not_primary(self.leader_url):
+            raise ClusterError(reason)
+        tables = {name for (name,) in self._ask(self.leader_url, "SHOW TABLES FROM quorumeter")}
+        if tables <= {"kv", "run"}:
             self._ask(self.leader_url, "DROP DATABASE quorumeter")
+        else:
+            self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}, quorumeter.run")
 
     def identify(self) -> Engine:
         ((version,),) = self._ask(self.leader_url, "SELECT version()")
@@ -263,21 +276,67 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
         if self.may_edit_setting():
-            self.apply_quorum(k)
+            with self.changing({name: str(value) for name, value in self._settings_for(k).items()}):
+                self.apply_quorum(k)
 
     def setting(self) -> Mapping[str, str]:
-        settings = self._settings_now() if self.may_edit_setting() else {}
-        return {name: str(value) for name, value in settings.items()}
+        return self.in_force() if self.may_edit_setting() else {}
+
+    def in_force(self) -> Mapping[str, str]:
+        return {name: str(value) for name, value in self._settings_now().items()}
+
+    def record_store(self) -> record.RecordTable:
+        url, apart = self.leader_url, self.apart()
+        return record.RecordTable(
+            ask=lambda *query: self._ask(self.leader_url, *query),
+            ask_apart=partial(apart._ask, url),  # noqa: SLF001 - of this class
+            close_apart=apart.disconnect,
+            address=urlsplit(url).netloc.rpartition("@")[2],
+            is_replica=lambda: bool(self._why_not_primary(self.leader_url)),
+        )
+
+    def reconnect(self) -> None:
+        self.disconnect()
+        if len(urls := self._known_urls()) > 1 and self._why_not_primary(self.leader_url):
+            with suppress(ClusterError):  # k can be restored on a replica too
+                self.leader_url = self._find_primary(urls)
+
+    def _known_urls(self) -> list[str]:
+        """A record's address is never used, because that server would receive the password."""
+        urls = [*(server.url for server in self._address.servers), *self.follower_urls]
+        return [*dict.fromkeys(urls)]
 
     def restore(self, setting: Mapping[str, str]) -> None:
-        for name, value in self._settings_now().items():
-            if value != int(setting[name]):
-                self._ask(self.leader_url, f"SET GLOBAL {name} = {int(setting[name])}")
+        stored = self.record or Record(run="", original=dict(setting))
+        if not stored.changed:
+            return
+        url = self._changed_server(stored)
+
+        def is_ours(name: str) -> bool:
+            return stored.is_ours(name, str(int(self._ask(url, f"SELECT @@{name}")[0][0])))
+
+        for name, statement in _statements_to_restore(setting).items():
+            if is_ours(name):
+                self._ask(url, statement)
+                if is_ours(name):
+                    raise ClusterError(f"{statement} had no effect")
+
+    def _changed_server(self, stored: Record) -> str:
+        """The settings are not replicated, so after a failover only the former primary has them."""
+        if stored.server_id in {"", self._ask(self.leader_url, record.SERVER_ID)[0][0]}:
+            return self.leader_url
+        for url in self._known_urls():
+            with suppress(ClusterError):
+                if self._ask(url, record.SERVER_ID)[0][0] == stored.server_id:
+                    return url
+        raise self.former_leader_error(stored)
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
-        statements = [f"DROP TABLE IF EXISTS {TABLE}", "DROP DATABASE IF EXISTS quorumeter"]
-        statements += [f"SET GLOBAL {name} = {value}" for name, value in setting.items()]
-        return "; ".join(statements) + ";"
+        statements = [
+            *_statements_to_restore(setting).values(),
+            "DROP DATABASE IF EXISTS quorumeter",
+        ]
+        return "\n".join(f"{statement};" for statement in statements)
 
     def ack(self) -> str:
         """Return "fsync" only if the primary syncs, and every replica is known to."""
@@ -303,6 +362,15 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         except ClusterError as problem:
             return error_code(problem) in DENIED
         return False
+
+
+def _statements_to_restore(setting: Mapping[str, str]) -> dict[str, str]:
+    """Whoever can write to our database can forge a record, so nothing else in it becomes SQL."""
+    return {
+        name: f"SET GLOBAL {name} = {int(value)}"
+        for name, value in setting.items()
+        if re.fullmatch(r"rpl_semi_sync_\w+_(enabled|count)", name) and value.isdecimal()
+    }
 
 
 def _is_replicating(status: Mapping[str, object]) -> bool:

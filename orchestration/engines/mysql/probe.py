@@ -17,6 +17,7 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
+    TABLE_PREFIX,
     MissingTableError,
     Probe,
     ProbeError,
@@ -133,6 +134,9 @@ class MysqlSession:
     def read(self, first: int, end: int) -> Collection[int]:
         query = f"SELECT n FROM {self._table} WHERE n >= {first} AND n < {end}"  # noqa: S608
         return {number for (number,) in self._select(query)}
+
+    def drill_tables(self) -> Collection[str]:
+        return [name for (name,) in self._select(f"SHOW TABLES LIKE '{TABLE_PREFIX}%'")]
 
     def drop(self) -> None:
         self._execute(f"DROP TABLE IF EXISTS {self._table}", commits=True)

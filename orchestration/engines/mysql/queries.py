@@ -10,7 +10,7 @@ import re
 from abc import abstractmethod
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.connections import ConnectedCluster
 from orchestration.engines.interface.polling import wait_until
@@ -30,6 +30,8 @@ READ_TIMEOUT_S = 5
 # Shorter than the timeout of the client: a statement that it has given up must not run later.
 SHORT_LOCK_WAITS = "SET lock_wait_timeout = 3"
 PARSE_ERROR = 1_064
+# ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
+DENIED = frozenset({1044, 1142, 1227})
 TABLE = "quorumeter.kv"
 CREATE = f"""
 CREATE TABLE IF NOT EXISTS {TABLE} (name VARBINARY(1024) PRIMARY KEY, value LONGTEXT NOT NULL)
@@ -41,6 +43,8 @@ SEMI_SYNC = re.compile("Rpl_semi_sync_(?:master|source)_(.*)")
 
 class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
     """The part of a cluster that only sends statements to its servers."""
+
+    apply_timeout_s: ClassVar[float] = 30.0
 
     @cached_property
     def _connectors(self) -> dict[tuple[str, str], Connector]:
@@ -66,7 +70,7 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
             return replicas is None and self._lacks_replica()
 
         problem = f"the {self.engine.leader_noun} is not replicating with k={k} to all its replicas"
-        wait_until(holds, problem)
+        wait_until(holds, problem, self.apply_timeout_s)
 
     def _lacks_replica(self) -> bool:
         """Whether a replica is known to be down, so that waiting for it is pointless."""

@@ -24,6 +24,9 @@ Parameters = dict[str, str]
 DEFAULT_PORT: Final = "5432"
 LARGEST_PORT: Final = 65_535
 # The parameters that list servers, with one entry for each.
+_UNSAFE_OPTIONS = (
+    "PGOPTIONS contains a password, which would be stored with the address. Remove it."
+)
 _SERVER_LISTS: Final = ("host", "hostaddr", "port")
 _ACCEPT_PRIMARY: Final = ("any", "primary", "read-write")
 
@@ -100,9 +103,7 @@ def with_environment(url: str, option: str) -> str:
     # All options are kept, because those of a URL replace PGOPTIONS. A role changes "$user".
     if re.search(r"(?i)(search.path|role)=", effective.get("options", "")):
         if has_password(effective["options"]):
-            raise UsageError(
-                "PGOPTIONS contains a password, which would be stored with the address. Remove it."
-            )
+            raise UsageError(_UNSAFE_OPTIONS)
         parameters["options"] = effective["options"]
     return url if parameters == explicit else _url_of(parameters)
 
@@ -135,6 +136,21 @@ def server_urls(address: str, *, of_standbys: bool = False) -> list[str]:
 def effective_parameters(url: str) -> Parameters:
     """Return the parameters of a URL that `server_urls` accepts, with libpq's defaults."""
     return _with_defaults(_parameters_of(url))
+
+
+def with_parameters(url: str, **parameters: str) -> str:
+    return _url_of(_parameters_of(url) | parameters)
+
+
+def with_local_commits(url: str) -> str:
+    """Return an address whose sessions wait for no standby.
+
+    Unlike SET, an option of the login cannot reach another client through a pooler.
+    """
+    options = effective_parameters(url).get("options", "")  # a URL's options replace PGOPTIONS
+    if has_password(options):
+        raise UsageError(_UNSAFE_OPTIONS)
+    return with_parameters(url, options=f"{options} -c synchronous_commit=local".lstrip())
 
 
 def host_and_port(url: str) -> tuple[str, str]:

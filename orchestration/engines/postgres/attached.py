@@ -4,25 +4,34 @@ from __future__ import annotations
 
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from contextlib import suppress
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.interface.polling import holds_within, wait_until
-from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum
-from orchestration.engines.postgres import safety
-from orchestration.engines.postgres.address import host_and_port, server_urls
+from orchestration.engines.base.record import Record
+from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.status import FollowerPosition, Leftover, Positions, Quorum
+from orchestration.engines.postgres import pending, record, restoring, safety
+from orchestration.engines.postgres.address import (
+    host_and_port,
+    server_urls,
+    with_local_commits,
+    with_parameters,
+)
 from orchestration.engines.postgres.managers import MANAGERS
 from orchestration.engines.postgres.queries import (
     SETTING,
+    SILENCE_LIMIT_S,
     TABLE,
     PostgresServers,
 )
-from orchestration.engines.postgres.revealed import AUTO_FILE, reveal
+from orchestration.engines.postgres.restoring import MARK
+from orchestration.engines.postgres.revealed import reveal
 from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
-    listed_names,
+    is_listed,
     literal,
     quorum_of,
     standby_names,
@@ -107,9 +116,6 @@ FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum') ORDER BY 1
 DELAYED_S = 5.0
 FLUSH_TIMEOUT_S = 1.0
 CURRENT_POSITION = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
-# No standby has this name. It marks a value as ours: ANY 1 ("db2", "db3", "quorumeter").
-MARK = "quorumeter"
-SET_TIMEOUT_S = 5.0
 # Our own statements wait for no standby, and for a lock 3 s at most.
 SHORT_WAITS = "SET synchronous_commit = local; SET lock_timeout = '3s'"
 # A commit that waits for a standby outlives its client, and keeps the table locked.
@@ -119,6 +125,20 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE usename = session_user AND application_name = current_setting('application_name') AND pid IN (
   SELECT pid FROM pg_locks WHERE relation = to_regclass('quorumeter.kv')
     AND mode = 'RowExclusiveLock' AND pid <> pg_backend_pid())
+"""
+# As above, for the owner's session, which has another name.
+END_WRITES_BY_HAND = (
+    "SELECT pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE "
+    "relation = to_regclass('quorumeter.kv') AND datname = current_database() AND "
+    "wait_event = 'SyncRep'"
+)
+HAS_OTHER_RELATIONS = """
+SELECT FROM pg_class WHERE relnamespace = 'quorumeter'::regnamespace
+  AND relname NOT IN ('kv', 'kv_pkey')
+"""
+OTHER_DATABASES = """
+SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate
+  AND datname <> current_database() AND has_database_privilege(oid, 'CONNECT') ORDER BY 1 LIMIT 20
 """
 LOCK_HOLDERS = """
 SELECT DISTINCT application_name, pid FROM pg_locks JOIN pg_stat_activity USING (pid)
@@ -151,10 +171,12 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     place = "the schema quorumeter"
     opening = SHORT_WAITS
+    silence_limit_s = apply_timeout_s = SILENCE_LIMIT_S
+    _has_local_commits = False
 
     @cached_property
     def leader_url(self) -> str:
-        """The URL of the primary alone. It stays the same, so that all changes go to one server."""
+        """The URL of the primary alone. It stays the same until the cleanup."""
         urls = server_urls(self.location.url)
         return urls[0] if len(urls) == 1 else self._find_primary(urls)
 
@@ -209,10 +231,31 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return bool(self._ask(self.leader_url, "SELECT to_regnamespace('quorumeter')")[0][0])
 
     def make_place(self) -> None:
-        self.create_table(self.follower_urls)
+        # In one transaction, so that the schema never exists without its record.
+        comments = [record.comment(self.record.text)] if self.record else []
+        self.create_table(self.follower_urls, *comments)
 
     def examine(self) -> None:
         self.refuse_for(safety.why_unsafe(lambda sql: self._ask(self.leader_url, sql)[0], TABLE))
+        if self.context.planned_quorums and self.setting():
+            self._refuse_pending_edits()
+
+    def caveats(self) -> list[str]:
+        sentences = []
+        planned, is_edited = self.context.planned_quorums, bool(self.setting())
+        if self._may_commit_locally() and (0 in planned or not planned):
+            sentences.append("For k=0, only the run's own sessions use synchronous_commit = local.")
+        if not is_edited and not self.location.quorum_command:
+            sentences.append("The run changes no setting of the server.")
+        if self.only_quorums():
+            sentences.append(f"It cannot do so because {self.why_fixed()}. {self.how_to_vary()}")
+        if is_edited and not pending.are_files_visible(self._ask_leader):
+            ((user,),) = self._ask_leader("SELECT quote_ident(current_user)")
+            sentences.append(
+                "The run reloads the configuration, which activates any edit that awaits a reload. "
+                f"To let it check for such edits, run `{pending.GRANTS.format(user=user)}`."
+            )
+        return [sentence.rstrip() for sentence in sentences]
 
     def start(self) -> None:
         super().start()
@@ -242,22 +285,15 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def remove_place(self) -> None:
         """Remove our table, and the schema if nothing else is in it."""
         self._ask(self.leader_url, END_WRITES)
+        schema = "" if self._ask_leader(HAS_OTHER_RELATIONS) else "DROP SCHEMA quorumeter"
         try:
-            self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}")
+            self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}; {schema}")
         except ClusterError as problem:
             holders = self._ask(self.leader_url, LOCK_HOLDERS)
             if not holders:
                 raise
             named = ", ".join(f"{name or 'a session'} (pid {pid})" for name, pid in holders)
             raise ClusterError(f"{TABLE} is still in use by {named}") from problem
-        others = "SELECT FROM pg_class WHERE relnamespace = 'quorumeter'::regnamespace"
-        if not self._ask(self.leader_url, others):
-            self._ask(self.leader_url, "DROP SCHEMA quorumeter")
-
-    def check(self) -> None:
-        """Use a new connection, because only connecting has a timeout."""
-        self._forget(self.leader_url)
-        super().check()
 
     def ack(self) -> str:
         """From ``synchronous_commit`` as this user's sessions have it."""
@@ -309,12 +345,12 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def quorum_setting(self) -> QuorumSetting | None:
         state = self.replication()
-        return state.quorum_setting if state.waits else None
+        return state.quorum_setting if state.waits and not self._has_local_commits else None
 
     def round_trip_ms(self) -> float | None:
         rows = self._ask(self.leader_url, ROUND_TRIPS)
         lags_ms = [lag_ms for lag_ms, _ in rows]
-        k = quorum_of(rows[0][1]) if rows else 0
+        k = quorum_of(rows[0][1]) if rows and not self._has_local_commits else 0
         return lags_ms[k - 1] if 0 < k <= len(lags_ms) and None not in lags_ms else None
 
     def receivers(self) -> list[Receiver]:
@@ -345,52 +381,176 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             return f"a standby and an excluded WAL receiver are both named {series(shared)}"
         return ""
 
+    # --- setting k ------------------------------------------------------------------------------
+
+    def may_edit_setting(self) -> bool:
+        return not self.location.quorum_command and not self.why_fixed()
+
+    def is_quorum_fixed(self) -> bool:
+        return super().is_quorum_fixed() and not self._may_commit_locally()
+
+    def only_quorums(self) -> tuple[int, ...]:
+        if self._may_commit_locally() and self.why_fixed():
+            return 0, self.configured_quorum()
+        return ()
+
+    def _may_commit_locally(self) -> bool:
+        """Whether commits wait for standbys, and k=0 can exempt the load's sessions from that."""
+        if not self.context.follows_load_url or self.location.quorum_command:
+            return False
+        state = self.replication()
+        return state.waits and state.k <= len(self.counted())
+
+    @property
+    def load_url(self) -> str:
+        return with_local_commits(self.leader_url) if self._has_local_commits else self.leader_url
+
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        if self.may_edit_setting():
-            method = self.spec.settings.get("synchronous_standbys", "ANY")
-            self.apply_quorum(standby_names(method, k, [*self.counted(), MARK]))
+        if self.location.quorum_command:
+            return
+        in_force = self._value()[0]
+        original = self.record.original if self.record else self.setting()
+        wanted = self._value_for(k, original[SETTING]) if original else in_force
+        is_local = self.context.follows_load_url and k == 0 < quorum_of(wanted)
+        if not is_local and k != quorum_of(wanted) and not self.is_quorum_fixed():
+            raise ClusterError(
+                f"Cannot set k={k}, because {self.why_fixed() or 'it was not planned'}."
+            )
+        if wanted != in_force:
+            self._refuse_pending_edits()
+            with self.changing({SETTING: wanted}):
+                if wanted == original[SETTING]:
+                    self.restore(original)
+                else:
+                    self.apply_quorum(wanted)
+        self._has_local_commits = is_local
+
+    def _value_for(self, k: int, owners: str) -> str:
+        """Keep the owner's value if possible. If other k are compared, all get the same list."""
+        if self.context.follows_load_url:
+            is_customized = bool(self.spec.settings or self.location.replica_names)
+            is_usable = k == quorum_of(owners) <= sum(is_listed(n, owners) for n in self.counted())
+            is_alone = set(self.context.planned_quorums) <= {0, k}
+            if k == 0 or (is_usable and is_alone and not is_customized):
+                return owners
+        method = self.spec.settings.get("synchronous_standbys", "ANY")
+        return standby_names(method, k, [*self.counted(), MARK])
 
     def setting(self) -> Mapping[str, str]:
-        """``synchronous_standby_names`` as the owner has it, and the file that sets it."""
-        if not self.may_edit_setting():
-            return {}
+        """``synchronous_standby_names``, and the file that sets it."""
         value, file = self._value()
-        if MARK in listed_names(value):
+        planned = self.context.planned_quorums
+        is_needed = not planned or any(self._value_for(k, value) != value for k in planned)
+        return {SETTING: value, "file": file} if is_needed and self.may_edit_setting() else {}
+
+    def in_force(self) -> Mapping[str, str]:
+        value = self._value()[0]
+        # A manager exchanges the standbys in its list by itself.
+        return {"k": str(quorum_of(value))} if self._is_managed else {SETTING: value}
+
+    @cached_property
+    def _is_managed(self) -> bool:
+        return bool(self.revealed().manager and self.why_fixed())
+
+    def _refuse_pending_edits(self) -> None:
+        edits = pending.pending_edits(self._ask_leader)
+        if SETTING in edits and not self.record and self.stored_record():
+            edits.remove(SETTING)  # the cleanup after that run decides whose edit it is
+        if edits:
             raise ClusterError(
-                f"{self.leader_url} has {SETTING} = {literal(value)}, which another "
-                "Quorumeter run has set. If it is in progress, wait for it. If it was killed, "
-                "attach with its URL to restore the original value, or change it manually."
+                f"Cannot change k on {self.leader_url}, because an edit of {series(edits)} awaits "
+                "a reload. Undo that edit, or activate it with SELECT pg_reload_conf()."
             )
-        return {SETTING: value, "file": file}
+
+    # --- restoring k ----------------------------------------------------------------------------
+
+    def leftover(self) -> Leftover | None:
+        """Change not even the session: a drill's address may lead through a transparent pooler."""
+        reader = self.apart()
+        reader.opening = ""
+        try:
+            return AttachedCluster.leftover(reader)
+        finally:
+            reader.disconnect()
+
+    def record_store(self) -> record.SchemaComment:
+        url, apart = self.leader_url, self.apart()
+        ask_apart = partial(apart._ask, url)  # noqa: SLF001 - of this class
+        return record.SchemaComment(self._ask_leader, ask_apart, apart.disconnect, _address(url))
+
+    def reconnect(self) -> None:
+        self.disconnect()
+        if len(urls := self._known_urls()) == 1:
+            return
+        with suppress(ClusterError):
+            if not self._ask_leader(ROLE)[0][0]:
+                return
+        with suppress(ClusterError):  # k can be restored on a standby too
+            self.leader_url = self._find_primary(urls)
+
+    def _known_urls(self) -> list[str]:
+        """A record's address is never used, because that server would receive the password."""
+        urls = [self.leader_url, *self.follower_urls]
+        urls += server_urls(self.location.url, of_standbys=True)
+        return [*{_address(url): url for url in urls}.values()]
 
     def restore(self, setting: Mapping[str, str]) -> None:
-        """Undo our change in one statement, unless the owner has changed the setting since."""
+        stored = self.record or Record(run="", original=dict(setting))
+        if stored.changed:
+            restoring.restore(partial(self._ask, self._changed_server(stored)), stored)
+
+    def _changed_server(self, stored: Record) -> str:
+        """The setting is not replicated, so after a failover only the former primary has it."""
+        if stored.server_id in {"", self._ask_leader(record.TIMELINE)[0][0]}:
+            return self.leader_url
+        for url in self._known_urls():
+            with suppress(ClusterError):
+                value, _ = restoring.value_in_force(partial(self._ask, url))
+                is_demoted = _address(url) == stored.server and self._ask(url, ROLE)[0][0]
+                if is_demoted or restoring.is_marked(value):
+                    return url
+        raise self.former_leader_error(stored)
+
+    def unrecorded_change(self) -> str:
         value, file = self._value()
-        # Our value for k=0 is empty, and the versions that recorded no file set no mark.
-        may_be_ours = not value or MARK in listed_names(value) or "file" not in setting
-        # If the run ended between ALTER SYSTEM and the reload, our value is only in the file.
-        may_be_pending = (value, file) == (setting[SETTING], setting.get("file"))
-        if not (may_be_pending or (may_be_ours and file.endswith(AUTO_FILE))):
-            return
-        self._set(_change_back(setting))
-
-        def is_back() -> bool:
-            self._forget(self.leader_url)
-            current, file = self._value()
-            return current == setting[SETTING] or not file.endswith(AUTO_FILE)
-
-        wait_until(
-            is_back,
-            f"{SETTING} has not returned to {literal(setting[SETTING])}",
-            SET_TIMEOUT_S,
+        if not restoring.could_be_ours(value, file):
+            return ""
+        found = (
+            f"{self.leader_url} has {SETTING} = {literal(value)}, which a Quorumeter run has set"
         )
+        for (database,) in self._ask_leader(OTHER_DATABASES):
+            url = with_parameters(self.leader_url, dbname=database)
+            with suppress(ClusterError):
+                stored = Record.parse(self._ask(url, record.READ)[0][0])
+                self._forget(url)
+                if stored and stored.is_ours(SETTING, value):
+                    return (
+                        f"{found} ({stored.origin}). If that run has ended, start a sweep on "
+                        f"{url}, which has its record, or run there:{self.steps(stored)}"
+                    )
+        if restoring.is_marked(value) and MARK not in (r.name for r in self.receivers()):
+            return (
+                f"{found}. Its record is missing, so the original value is unknown. If that run "
+                "has ended, set the value that you want with ALTER SYSTEM, and reload."
+            )
+        return ""
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
-        statements = [f"DROP TABLE IF EXISTS {TABLE}", "DROP SCHEMA IF EXISTS quorumeter"]
-        if setting:
-            statements += [f"ALTER SYSTEM {_change_back(setting)}", "SELECT pg_reload_conf()"]
-        return "; ".join(statements) + ";"
+        statements = []
+        if SETTING in setting:
+            statements = [restoring.statement_to_restore(setting), "SELECT pg_reload_conf()"]
+        drop = f"DROP TABLE IF EXISTS {TABLE}; DROP SCHEMA IF EXISTS quorumeter"
+        statements += [
+            END_WRITES_BY_HAND,
+            f"BEGIN; SET LOCAL synchronous_commit = local; {drop}; COMMIT",
+        ]
+        return "\n".join(f"{statement};" for statement in statements)
+
+    # --- reading the server ---------------------------------------------------------------------
+
+    def _ask_leader(self, query: str) -> list[tuple[Any, ...]]:
+        return self._ask(self.leader_url, query)
 
     def positions(self) -> Positions:
         """Bytes of the log that the primary has synced, and that each standby has.
@@ -409,10 +569,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return [r for r in self.receivers() if r.is_standby and r.name in counted]
 
     def _value(self) -> tuple[str, str]:
-        """The value of the setting, and the file that sets it; "" if none does."""
-        query = "SELECT setting, coalesce(sourcefile, '') FROM pg_settings WHERE name = %s"
-        value, file = self._ask(self.leader_url, query, SETTING)[0]
-        return value, file
+        return restoring.value_in_force(self._ask_leader)
 
     def _first_true(self, conditions: Mapping[str, str]) -> str:
         """The text for the first condition that is true; "" if none is."""
@@ -434,12 +591,5 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return next((text.format(**words) for is_true, text in texts if is_true), "")
 
 
-def _change_back(setting: Mapping[str, str]) -> str:
-    """What undoes our ALTER SYSTEM: SET the old value, or RESET if it came from another file.
-
-    Earlier versions recorded no file. In that case, the old value is set so that it is not lost.
-    """
-    value = setting[SETTING]
-    if not setting.get("file", AUTO_FILE if value else "").endswith(AUTO_FILE):
-        return f"RESET {SETTING}"
-    return f"SET {SETTING} = {literal(value)}"
+def _address(url: str) -> str:
+    return ":".join(host_and_port(url))

@@ -19,6 +19,7 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
+    TABLE_PREFIX,
     MissingTableError,
     Probe,
     ProbeError,
@@ -186,6 +187,13 @@ class PostgresSession:
         query = f"SELECT string_agg(n::text, ' ') FROM {self._table}"  # noqa: S608 - as above
         (numbers,) = self._query(f"{query} WHERE n >= {first} AND n < {end}")
         return set(map(int, numbers.split()))
+
+    def drill_tables(self) -> Collection[str]:
+        (names,) = self._query(
+            "SELECT string_agg(relname::text, ' ') FROM pg_class "  # noqa: S608 - a constant
+            f"WHERE relname ~ '^{TABLE_PREFIX}' AND relkind = 'r' AND pg_table_is_visible(oid)"
+        )
+        return names.split()
 
     def drop(self) -> None:
         self._query(f"DROP TABLE IF EXISTS {self._table}")

@@ -8,6 +8,7 @@ connected, a commit waits indefinitely; if its client gives up, the write stays 
 from __future__ import annotations
 
 import json
+import math
 import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -37,6 +38,7 @@ WHERE state = 'streaming' AND flush_lsn IS NOT NULL
 """
 FLUSH_METHOD = "SELECT version(), current_setting('wal_sync_method')"
 WINDOWS_BUILD = re.compile(r"windows|mingw|Visual C")
+SILENCE_LIMIT_S = 8.0
 TABLE = "quorumeter.kv"
 # Half-empty pages have room for the next version of a row: then an update changes no index.
 CREATE = f"""
@@ -52,8 +54,10 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         secret: the password; if it is empty, libpq looks for one, such as in ``PGPASSFILE``.
     """
 
-    opening: ClassVar[str] = ""
+    opening = ""
     """SQL that each new connection executes first, unless it leads through a pooler."""
+    silence_limit_s: ClassVar[float] = math.inf
+    apply_timeout_s: ClassVar[float] = 30.0
 
     def apply_quorum(self, wanted: str, standbys: int = 0) -> None:
         """Set `SETTING` on the primary, and return once it is in force for every connected standby.
@@ -80,7 +84,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         problem = f"the primary has not applied k={quorum_of(wanted)}"
         if standbys:
             problem += " with all remaining standbys connected"
-        wait_until(holds, problem)
+        wait_until(holds, problem, self.apply_timeout_s)
 
     def cached_flush_setting(self) -> str:
         """Follows the section "Reliability" of PostgreSQL's manual."""
@@ -92,14 +96,14 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
                 return f"wal_sync_method = {method}"
         return ""
 
-    def create_table(self, server_urls: Iterable[str]) -> None:
+    def create_table(self, server_urls: Iterable[str], *further_statements: str) -> None:
         """Create the test table, with a comment that lists these servers for the load generator.
 
         A primary does not know at which addresses clients reach its standbys.
         """
         servers = json.dumps([host_and_port(url) for url in server_urls])
         comment = f"COMMENT ON TABLE {TABLE} IS {literal(servers)}"
-        self._ask(self.leader_url, f"{CREATE}; {comment}")
+        self._ask(self.leader_url, "; ".join([CREATE, comment, *further_statements]))
 
     def has_table(self, url: str) -> bool:
         return self._ask(url, f"SELECT to_regclass('{TABLE}')")[0][0] is not None
@@ -173,7 +177,9 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         try:
             connection = self._connections.get(url)
             if connection is None or connection.closed:
-                connection = self._connections[url] = _connect(url, self.secret)
+                connection = self._connections[url] = _connect(
+                    url, self.secret, self.silence_limit_s
+                )
                 if self.opening and _is_direct(connection):
                     connection.execute(self.opening)
             results = connection.execute(query, values or None).results()
@@ -191,11 +197,17 @@ def _is_direct(connection: psycopg.Connection[Any]) -> bool:
     return bool(row == (connection.info.backend_pid,))
 
 
-def _connect(url: str, secret: str) -> psycopg.Connection[Any]:
+def _connect(
+    url: str, secret: str, silence_limit_s: float = SILENCE_LIMIT_S
+) -> psycopg.Connection[Any]:
     import psycopg.conninfo  # noqa: PLC0415 - slow to import
 
+    from orchestration.engines.postgres.connection import Connection  # noqa: PLC0415 - as above
+
     defaults = connection_defaults(psycopg.conninfo.conninfo_to_dict(url))
-    return psycopg.connect(url, password=secret or None, autocommit=True, **defaults)
+    connection = Connection.connect(url, password=secret or None, autocommit=True, **defaults)
+    connection.silence_limit_s = silence_limit_s
+    return connection
 
 
 def free_connections(url: str, secret: str) -> int:

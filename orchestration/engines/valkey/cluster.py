@@ -43,7 +43,7 @@ from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
     from orchestration.engines.interface.context import ClusterContext
@@ -237,11 +237,10 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         url = self.location.url
         return find_primary(self._sentinels, self.secret, tls_of(url)) if self._sentinels else url
 
-    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+    def reconnect(self) -> None:
         # After a failover, only the new primary can delete the keys.
         with suppress(ClusterError):
             self.leader_url = self._find_primary()
-        return super().cleanup_steps(setting)
 
     @property
     def place(self) -> str:

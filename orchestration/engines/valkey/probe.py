@@ -13,6 +13,7 @@ from orchestration.engines.interface.address import join_host
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
+    TABLE_PREFIX,
     Probe,
     ProbeError,
     ServerInfo,
@@ -37,6 +38,7 @@ from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
 
 _OF_CLUSTER_MODE: Final = {"ASK", "CLUSTERDOWN", "MOVED"}
 # A server sends these instead of running a command. ERR can also come from a proxy that ran it.
+_SCAN_KEYS, _MAX_SCANS = 1_000, 100
 _REJECTIONS: Final = _OF_CLUSTER_MODE | {
     *("BUSY", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "NOPERM", "NOREPLICAS", "OOM"),
     *("READONLY", "WRONGTYPE"),
@@ -123,6 +125,17 @@ class ValkeySession:
             bitmap = self._ask("GETRANGE", self._key, first // 8, (end - 1) // 8)
             bits = enumerate("".join(f"{byte:08b}" for byte in bitmap), first - first % 8)
             return {number for number, bit in bits if bit == "1" and first <= number < end}
+
+    def drill_tables(self) -> Collection[str]:
+        names, cursor = set[str](), "0"
+        options = "MATCH", f"{TABLE_PREFIX}*", "COUNT", str(_SCAN_KEYS)
+        with self._translating(is_definite=True):
+            for _ in range(_MAX_SCANS):
+                position, keys = self._ask_if_permitted("SCAN", cursor, *options) or (b"0", ())
+                names.update(key.decode(errors="replace") for key in keys)
+                if (cursor := position.decode()) == "0":
+                    break
+        return names
 
     def drop(self) -> None:
         with self._translating(is_definite=False, rejections=_REJECTIONS):

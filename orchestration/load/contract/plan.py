@@ -177,6 +177,9 @@ class LoadPlan(LoadSettings):
         _SELDOM,
         is_in_form=False,
     )
+    key_prefix: str = _setting(
+        "", "--key-prefix", "Text to put before the name of each key", _SELDOM, is_in_form=False
+    )
 
     def __post_init__(self) -> None:
         for setting in fields(self):

@@ -128,8 +128,8 @@ class InsertedKeys:
 PREFIX = "quorumeter/"
 
 
-def key_name(number: int) -> str:
-    return f"key-{number}"
+def key_name(number: int, prefix: str = "") -> str:
+    return f"{prefix}key-{number}"
 
 
 def key_chooser(

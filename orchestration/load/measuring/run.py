@@ -333,18 +333,24 @@ def load_records(client: Client, plan: LoadPlan) -> bool:
     the planned sizes; and if a batch fails, the next call writes all of them again.
     """
     last = plan.record_count - 1
-    if all(_is_record(client.ask(Read(key_name(number))), plan) for number in (0, last)):
+    if all(
+        _is_record(client.ask(Read(key_name(number, plan.key_prefix))), plan)
+        for number in (0, last)
+    ):
         return False
     value_of = value_maker(plan, stream=0xFFFFFF)  # the streams of clients count up from 0
     size = max(1, min(MAX_BATCH_KEYS, MAX_BATCH_BYTES // plan.value_bytes[1]))
     batches = (
         client.batches(
-            {key_name(number): value_of() for number in range(first, min(first + size, last))}
+            {
+                key_name(number, plan.key_prefix): value_of()
+                for number in range(first, min(first + size, last))
+            }
         )
         for first in range(0, last, size)
     )
     client.ask_all(itertools.chain.from_iterable(batches), at_once=BATCHES_IN_FLIGHT)
-    client.ask(Write(key_name(last), value_of()))
+    client.ask(Write(key_name(last, plan.key_prefix), value_of()))
     return True
 
 

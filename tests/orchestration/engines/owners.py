@@ -19,6 +19,13 @@ RESTLESS = (
     "warning_count",
 )
 DATABASES = ("0", "15")
+OTHER_POSTGRES_OBJECTS = (
+    "SELECT sourcefile, name, setting FROM pg_file_settings ORDER BY 1, 2, 3",
+    "SELECT oid::regclass::text FROM pg_class ORDER BY 1",
+    "SELECT slot_name FROM pg_replication_slots ORDER BY 1",
+    "TABLE pg_db_role_setting",
+    "TABLE pg_prepared_xacts",
+)
 
 
 def move_in(theirs):
@@ -153,18 +160,27 @@ def seen(theirs):
             schemas = (
                 "SELECT nspname FROM pg_namespace WHERE nspname !~ '^pg_(toast_)?temp' ORDER BY 1"
             )
-            return [theirs._ask(url, query) for query in (settings, schemas, "TABLE own")]
+            queries = (settings, schemas, "TABLE own", *OTHER_POSTGRES_OBJECTS)
+            return [theirs._ask(url, query) for query in queries]
         case LocalSemiSync():
             variables = theirs._ask(url, "SHOW GLOBAL VARIABLES")
             settings = [row for row in variables if not row[0].startswith(RESTLESS)]
             return [
                 settings,
-                *(theirs._ask(url, query) for query in ("SHOW DATABASES", "SELECT * FROM own.own")),
+                *(
+                    theirs._ask(url, query)
+                    for query in ("SHOW DATABASES", "SHOW TABLES FROM own", "SELECT * FROM own.own")
+                ),
             ]
         case MongoCluster():
             with theirs._client(url) as client:
                 config = client.admin.command("replSetGetConfig")["config"]
-                return [config, client.list_database_names(), [*client.own.own.find()]]
+                return [
+                    config,
+                    client.list_database_names(),
+                    client.own.list_collection_names(),
+                    [*client.own.own.find()],
+                ]
         case EtcdCluster():
             everything = {"key": "AA==", "range_end": "AA=="}
             return theirs._ask(url, "/v3/kv/range", everything)["kvs"]

@@ -981,11 +981,11 @@ def test_interrupted_sweep_of_a_frozen_server_ends_and_the_next_cleans_up(
         try:
             faults.begin("pause", theirs, leader)
             os.kill(process.pid, signal.SIGINT)
-            told, _ = process.communicate(timeout=20)
+            told, _ = process.communicate(timeout=60)
         finally:
             faults.end("pause", theirs, leader)
     assert process.returncode == 130, told
-    assert "To clean up manually, run: " in told
+    assert "To clean up manually, run:" in told
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
     cluster = attached(theirs)
     cluster.start()

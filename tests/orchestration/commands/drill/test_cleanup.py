@@ -56,6 +56,9 @@ class Session:
     def why_unsafe(self, _planned_bytes):
         return ""
 
+    def drill_tables(self):
+        return ()
+
     def create(self):
         self._note("create")
 

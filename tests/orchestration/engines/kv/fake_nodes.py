@@ -22,6 +22,8 @@ class FakeNodes:
         self.refused: set[str] = set()
         self.unready_answers = unready_answers
         self.quorum = 2
+        self.isolated: set[str] = set()
+        self.contents = {"theirs": "1"}
         self.wanted: int | None = None
         self.delays = [5.0, 7.0]
         self.authorizations: set[str | None] = set()
@@ -33,6 +35,24 @@ class FakeNodes:
         sent: dict[str, Any] = json.loads(request.content) if request.content else {}
         if (name in self.refused) or (sent and path in self.refused):
             raise httpx.ConnectError("refused", request=request)
+        if path.startswith(("/kv", "/dump")):
+            return self._answer_on_data(request.method, path, sent)
+        return self._answer_on_state(name, path, sent)
+
+    def _answer_on_data(self, method, path, sent):
+        key = path.removeprefix("/kv/")
+        if method == "GET" and path != "/dump":
+            status = 200 if key in self.contents else 404
+            return httpx.Response(status, json={"value": self.contents.get(key)})
+        if method == "PUT":
+            self.contents[key] = sent["value"]
+        for deleted in [{"key": key}] if method == "DELETE" else sent.get("operations", ()):
+            self.contents.pop(deleted["key"], None)
+        return httpx.Response(200, json=self.contents)
+
+    def _answer_on_state(self, name, path, sent):
+        if path == "/admin/isolation":
+            (self.isolated.add if sent["isolated"] else self.isolated.discard)(name)
         if path == "/health":
             role = "leader" if name == self.leader else "follower"
             body = {"node_id": name, "role": role, "epoch": 1, "start_id": self.start_id}
@@ -44,9 +64,12 @@ class FakeNodes:
         if path == "/admin/status":
             url = f"http://inner-{name}"
             body = {"leader_url": self.known_leader, "cluster_id": "c", "url": url}
-            return httpx.Response(200, json=body | {"wanted": self.wanted})
+            return httpx.Response(
+                200, json=body | {"wanted": self.wanted, "isolated": name in self.isolated}
+            )
         if path == "/admin/quorum":
             self.quorum = sent.get("write_quorum", self.quorum)
+            self.wanted = None if sent else self.wanted
             return httpx.Response(200, json={"write_quorum": self.quorum, "followers": 2})
         if path == "/admin/delays":
             if sent:

@@ -1,6 +1,5 @@
 """Existing clusters: discovered, used, and restored afterward."""
 
-import json
 import os
 import time
 
@@ -19,28 +18,6 @@ from tests.orchestration.engines.kv.fake_nodes import LEADER, FakeNodes, attache
 def _notes(tmp_path, monkeypatch):
     """Keep one test from restoring what another left behind."""
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
-
-
-class FailingNodes(FakeNodes):
-    """Nodes that hold data, and can be partitioned from each other."""
-
-    def __init__(self):
-        super().__init__()
-        self.isolated: set[str] = set()
-        self.contents = {"theirs": "1"}
-
-    def answer(self, request):
-        """Respond as the node at the request's URL."""
-        name, path = request.url.host, request.url.path
-        if path == "/admin/isolation":
-            is_on = json.loads(request.content)["isolated"]
-            (self.isolated.add if is_on else self.isolated.remove)(name)
-        elif path == "/kv":
-            for operation in json.loads(request.content)["operations"]:
-                del self.contents[operation["key"]]
-        elif path != "/dump":
-            return super().answer(request)
-        return httpx.Response(200, json=self.contents)
 
 
 def test_followers_are_those_that_the_leader_knows():
@@ -98,7 +75,7 @@ def test_the_write_quorum_is_restored():
     control = nodes.control()
     cluster = attached(LEADER, control)
     cluster.start()
-    control.set_quorum(LEADER, 0)
+    cluster.set_quorum(0)
     cluster.stop()
     assert (nodes.quorum, nodes.delays) == (2, [5.0, 7.0])
 
@@ -153,7 +130,7 @@ def test_follower_is_asked_for_its_leader():
 
 def test_nodes_that_may_fail_are_all_known_under_any_leader():
     """By the URLs that work from here; what a run leaves to them is put right at its end."""
-    nodes = FailingNodes()
+    nodes = FakeNodes()
     reached = ("http://f1", "http://f2")
     cluster = attached(LEADER, nodes.control(), follower_urls=reached, may_fail=True, key_tag="7f-")
     assert cluster.quorum() == (2, 2, False)
@@ -161,7 +138,8 @@ def test_nodes_that_may_fail_are_all_known_under_any_leader():
     cluster.start()
     for name in ("f1", "f2", "leader"):
         cluster.isolate(name, is_on=True)
-    nodes.leader, nodes.quorum = "f2", 0
+    cluster.set_quorum(0)
+    nodes.leader = "f2"
     cluster.lead("http://f2")
     assert cluster.follower_urls == {"http://inner-leader": LEADER, "http://inner-f1": "http://f1"}
     nodes.contents |= {f"once-7f-a-{number}": "ours" for number in range(2_001)}
@@ -209,10 +187,9 @@ def test_what_cannot_be_restored_is_reported_with_its_command():
     with pytest.raises(ClusterError) as told:
         cluster.stop()
     for words in (
-        "k=2",
-        "curl -X POST http://leader/admin/quorum",
+        "write_quorum = '2'",
+        "curl -s -X POST http://leader/admin/quorum",
         '{"write_quorum": 2}',
-        "they were 5 to 7 ms",
         '{"min_delay_ms": 5.0, "max_delay_ms": 7.0}',
     ):
         assert words in str(told.value)
@@ -228,7 +205,7 @@ def test_one_that_cannot_be_restored_keeps_the_other_from_nothing(refused):
     control = nodes.control()
     cluster = attached(LEADER, control, delay_ms=(0.0, 100.0))
     cluster.start()
-    control.set_quorum(LEADER, 0)
+    cluster.set_quorum(0)
     nodes.refused = {refused}
     with pytest.raises(ClusterError, match=refused):
         cluster.stop()
@@ -243,7 +220,7 @@ def test_the_write_quorum_is_restored_on_the_final_leader():
     control = nodes.control()
     cluster = attached(LEADER, control)
     cluster.start()
-    control.set_quorum(LEADER, 0)
+    cluster.set_quorum(0)
     nodes.refused, nodes.leader = {"leader"}, "inner-f2"
     cluster.stop()
     assert nodes.quorum == 2
@@ -265,7 +242,7 @@ def test_what_a_killed_run_has_left_is_put_back_by_the_next(monkeypatch):
     control = nodes.control()
     killed = attached(LEADER, control, delay_ms=(0.0, 100.0))
     killed.start()
-    control.set_quorum(LEADER, 0)
+    killed.set_quorum(0)
     following = attached(LEADER, control, say=told.append)
     with monkeypatch.context() as patch:
         patch.setattr(os, "getpid", lambda: 0)
@@ -273,39 +250,39 @@ def test_what_a_killed_run_has_left_is_put_back_by_the_next(monkeypatch):
             following.start()  # the first still runs, it seems
     following.start()
     assert (nodes.quorum, nodes.delays) == (2, [5.0, 7.0])
-    assert "k=2 and the link delays (5 to 7 ms)" in told[0]
-    control.set_quorum(LEADER, 1)
+    assert "write_quorum = '2'. Its link delays are 5 to 7 ms" in told[0]
+    following.set_quorum(1)
     following.stop()
     assert nodes.quorum == 2
     attached(LEADER, control, say=told.append).start()
-    assert len(told) == 1
+    assert sum("earlier run" in text for text in told) == 1
 
 
 def test_a_node_that_is_permanently_lost_does_not_keep_its_cluster_from_use():
-    """Its delays were lost with it; the next run reports that, and continues."""
+    """Its delays were lost with it."""
     nodes, told = FakeNodes(), list[str]()
     control = nodes.control()
-    attached(LEADER, control, delay_ms=(0.0, 100.0)).start()
-    control.set_quorum(LEADER, 0)
+    killed = attached(LEADER, control, delay_ms=(0.0, 100.0))
+    killed.start()
+    killed.set_quorum(0)
     nodes.refused, nodes.leader = {"leader"}, "inner-f2"
+    nodes.start_id = "of another node"
     following = attached("http://inner-f2", control, say=told.append)
     following.start()
     assert nodes.quorum == 2
-    assert "http://leader/admin/delays" in " ".join(told)
     following.stop()
     attached("http://inner-f2", control, say=told.append).start()
-    assert len(told) == 2
+    assert sum("earlier run" in text for text in told) == 1
 
 
 def test_a_cluster_can_be_used_where_nothing_can_be_noted(tmp_path, monkeypatch):
-    """A read-only home folder is no reason to refuse; the consequence is reported."""
+    """A read-only home folder is no reason to refuse, because the cluster has the record."""
     nodes, told = FakeNodes(), list[str]()
     (tmp_path / "file").touch()
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "file"))
     cluster = attached(LEADER, nodes.control(), say=told.append)
     cluster.start()
-    assert "If this run is killed" in told[0]
-    nodes.quorum = 0
+    cluster.set_quorum(0)
     cluster.stop()
     assert nodes.quorum == 2
 

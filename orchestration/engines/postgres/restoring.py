@@ -1,0 +1,81 @@
+"""Restores the owner's ``synchronous_standby_names`` on one server."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from orchestration.engines.base.record import Record
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.postgres.pending import Ask, pending_edits, written_standby_names
+from orchestration.engines.postgres.revealed import AUTO_FILE
+from orchestration.engines.postgres.syntax import STANDBY_NAMES, listed_names, literal
+from orchestration.errors import ClusterError
+from orchestration.text import series
+
+# No standby has this name. It marks a value as ours: ANY 1 ("db2", "db3", "quorumeter").
+MARK: Final = "quorumeter"
+RELOAD_TIMEOUT_S: Final = 5.0
+_VALUE: Final = """
+SELECT setting, coalesce(sourcefile, '') FROM pg_settings WHERE name = 'synchronous_standby_names'
+"""
+
+
+def value_in_force(ask: Ask) -> tuple[str, str]:
+    """Return the value of the setting, and the file that sets it; "" if none does."""
+    value, file = ask(_VALUE)[0]
+    return value, file
+
+
+def is_marked(value: str) -> bool:
+    return MARK in listed_names(value)
+
+
+def could_be_ours(value: str, file: str) -> bool:
+    """Our value for k=0 is empty, and so cannot have the mark."""
+    return file.endswith(AUTO_FILE) and (not value or is_marked(value))
+
+
+def restore(ask: Ask, record: Record) -> None:
+    """Take our value out of the file, and out of force. A run can end between these two steps."""
+    original = record.original
+
+    def is_ours(value: str, file: str) -> bool:
+        if record.expected is not None:
+            return could_be_ours(value, file) and record.is_ours(STANDBY_NAMES, value)
+        # Released versions also rewrote an unchanged value, and the earliest set no mark.
+        is_candidate = could_be_ours(value, file) or "file" not in original
+        is_original = value == original[STANDBY_NAMES] and _was_in_auto_file(original)
+        return is_candidate and file.endswith(AUTO_FILE) and not is_original
+
+    in_force, written = value_in_force(ask), written_standby_names(ask)
+    is_written = is_ours(*written) if written else in_force[0] == original[STANDBY_NAMES]
+    if is_written or (not written and is_ours(*in_force)):
+        ask(statement_to_restore(original))
+    if not is_ours(*value_in_force(ask)):
+        return
+    edits = [name for name in pending_edits(ask) if name != STANDBY_NAMES]
+    value, file = written_standby_names(ask) or ("", "")
+    if file.endswith(AUTO_FILE) and value != original[STANDBY_NAMES]:
+        edits.append(STANDBY_NAMES)
+    if edits:
+        raise ClusterError(
+            f"the run's {STANDBY_NAMES} is no longer in the configuration files, but it stays in "
+            f"force until a reload, which would also activate an edit of {series(edits)}. When "
+            "that edit is ready, run SELECT pg_reload_conf(), and skip the ALTER SYSTEM below"
+        )
+    ask("SELECT pg_reload_conf()")
+    wait_until(
+        lambda: not is_ours(*value_in_force(ask)),
+        f"{STANDBY_NAMES} has not returned to {literal(original[STANDBY_NAMES])}",
+        RELOAD_TIMEOUT_S,
+    )
+
+
+def statement_to_restore(original: Mapping[str, str]) -> str:
+    if _was_in_auto_file(original):
+        return f"ALTER SYSTEM SET {STANDBY_NAMES} = {literal(original[STANDBY_NAMES])}"
+    return f"ALTER SYSTEM RESET {STANDBY_NAMES}"
+
+
+def _was_in_auto_file(original: Mapping[str, str]) -> bool:
+    """Earlier versions recorded no file. Their value is set again, so that it is not lost."""
+    return original.get("file", AUTO_FILE if original[STANDBY_NAMES] else "").endswith(AUTO_FILE)

@@ -1,0 +1,387 @@
+"""A user's cluster ends as it began: other machines, other runs, the owner, and failovers.
+
+`nox -s interruptions` covers the moments at which a run can end.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+
+import psycopg
+import pytest
+
+from orchestration.engines.base import faults, journal, record
+from orchestration.engines.postgres import pending
+from orchestration.errors import CleanupError, ClusterError, InUseError
+from tests.campaigns.interruptions import owner
+from tests.campaigns.interruptions.owner import SECRET, snapshot
+from tests.campaigns.interruptions.proxy import Proxy
+from tests.campaigns.interruptions.subject import OTHER_K, TRIAL
+from tests.cluster.nodes import wait_until
+from tests.cluster.tool import Tool, rows_of, run_folder, wait_rows
+from tests.docs.pages import ROOT
+from tests.orchestration.clusters import cluster_of
+from tests.orchestration.engines import owners
+
+pytestmark = pytest.mark.extended
+on_postgres = pytest.mark.engines("postgres")
+NAMES = "synchronous_standby_names"
+KILLED = """
+import os, sys
+from tests.orchestration.clusters import cluster_of
+engine, url, secret, k = sys.argv[1:]
+cluster = cluster_of(engine, url=url, secret=secret, say=lambda text: print(text, flush=True))
+cluster.start()
+cluster.set_quorum(int(k))
+os.kill(os.getpid(), 9)
+"""
+
+
+@pytest.fixture(scope="module", params=["postgres", "mariadb", "kv"])
+def running(request, require_server, tmp_path_factory):
+    if request.param != "kv":
+        require_server(request.param)
+    with owner.owned_cluster(request.param, tmp_path_factory.mktemp("owned")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def theirs(running):
+    """Every test must end with the cluster as it began."""
+    before = snapshot(running)
+    yield running
+    assert snapshot(running) == before
+
+
+@pytest.fixture(autouse=True)
+def new_machine(tmp_path_factory, monkeypatch):
+    def move():
+        monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path_factory.mktemp("state")))
+
+    monkeypatch.setattr(record, "GRACE_S", 0.2)
+    move()
+    return move
+
+
+def attach(theirs, url=None, **options):
+    return cluster_of(theirs.engine.name, url=url or theirs.leader_url, secret=SECRET, **options)
+
+
+def started(theirs, url=None, **options):
+    cluster = attach(theirs, url, **options)
+    cluster.start()
+    return cluster
+
+
+def other_k(theirs):
+    return int(OTHER_K[theirs.engine.name])
+
+
+def kill_at(theirs, k):
+    """Return what the run had printed."""
+    command = [sys.executable, "-c", KILLED, theirs.engine.name, theirs.leader_url, SECRET, str(k)]
+    killed = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True)
+    assert killed.returncode == -signal.SIGKILL
+    return killed.stdout
+
+
+def sql(theirs, *statements):
+    theirs._forget(theirs.leader_url)
+    return [theirs._ask(theirs.leader_url, statement) for statement in statements][-1]
+
+
+def sweep(url, out, *options):
+    return "sweep", "--attach", url, "--yes", "--trials", "1", *TRIAL, "--out", out, *options
+
+
+def test_readers_report_a_killed_run_and_another_machine_repairs_it(theirs, new_machine, tmp_path):
+    kill_at(theirs, 0)
+    changed, url = snapshot(theirs), theirs.leader_url
+    drill = owner.plain_url(theirs, for_drill=True), "--duration", "1"  # it is not confirmed
+    commands = {("status", "--attach", url): 2, ("drill", *drill): 64}
+    if theirs.engine.observer:
+        commands[("parity", "--attach", url)] = 2
+        commands[("estimate", url, "--duration", "2", "--out", tmp_path)] = 2
+    for command, exit_code in commands.items():
+        done = Tool(tmp_path).run(*command, **owner.passwords(theirs))
+        assert "may still be changed; before the run it had" in done.stderr
+        assert done.returncode == exit_code
+    assert snapshot(theirs) == changed
+    new_machine()
+    started(theirs, url.replace("127.0.0.1", "localhost")).stop()
+
+
+def test_live_run_is_not_repaired_even_after_it_lost_its_connections(
+    theirs, new_machine, monkeypatch
+):
+    monkeypatch.setattr(record, "GRACE_S", 30)
+    with closing(Proxy()) as proxy:
+        first = started(theirs, proxy.url_for(theirs.leader_url))
+        try:
+            first.set_quorum(other_k(theirs))
+            proxy.reset()
+            new_machine()
+            with pytest.raises(InUseError, match=f"process {os.getpid()} on"):
+                started(theirs)
+            first.check_trial()
+        finally:
+            first.stop()
+
+
+def test_run_that_wakes_up_leaves_its_successor_alone(theirs, new_machine):
+    sleeper = started(theirs)
+    sleeper.set_quorum(other_k(theirs))
+    sleeper._claim.close()
+    new_machine()
+    successor = started(theirs)
+    successor.set_quorum(other_k(theirs))
+    with pytest.raises(ClusterError, match="has taken over"):
+        sleeper.set_quorum(1)
+    sleeper.stop()
+    assert (successor.quorum().k, successor.has_place()) == (other_k(theirs), True)
+    successor.stop()
+
+
+def test_owners_change_stops_the_run_and_is_kept(theirs):
+    cluster = started(theirs)
+    cluster.set_quorum(1)
+    theirs.set_quorum(0)
+    for step in (cluster.check_trial, lambda: cluster.set_quorum(1)):
+        with pytest.raises(ClusterError, match="changed outside this run"):
+            step()
+    cluster.stop()
+    assert attach(theirs).quorum().k == 0
+    theirs.set_quorum(1)
+
+
+@pytest.mark.engines("postgres", "mariadb")
+def test_statement_that_the_network_delays_has_no_effect_after_the_cleanup(theirs):
+    delayed = []
+
+    def delay(statement, forward, _close):
+        if statement in {("ALTER SYSTEM SET", 1), ("SET GLOBAL rpl", 1)}:
+            wait_until(lambda: delayed, "the cleanup", 60)
+            delayed.append("sent")
+        forward()
+
+    with closing(Proxy()) as proxy:
+        proxy.reset(delay)
+        cluster = started(theirs, proxy.url_for(owner.plain_url(theirs, for_drill=False)))
+        with pytest.raises(ClusterError, match=r"no response|timed out"):
+            cluster.set_quorum(0)
+        cluster.stop()
+        delayed.append("due")
+        wait_until(lambda: "sent" in delayed and not proxy._sockets, "its connection's end")
+
+
+@pytest.mark.engines("postgres", "mariadb")
+def test_journal_of_version_0_5_0_is_honored(theirs):
+    cluster = attach(theirs)
+    journal.record_settings(cluster.journal_key, cluster.setting())
+    cluster.make_place()
+    cluster.apply_quorum("" if theirs.engine.name == "postgres" else 0)
+    manual = (ROOT / "docs" / "upgrading.md").read_text("utf-8")
+    (check,) = re.findall(rf"(?i){theirs.engine.name}\w* \| `(SHOW.*?)`", manual)
+    assert {"", "OFF"} & {row[-1] for row in sql(theirs, check)}
+    started(theirs).stop()
+
+
+@pytest.mark.parametrize("name", ["postgres", "mariadb"])
+def test_former_primary_is_restored_after_a_failover(name, require_server, tmp_path, new_machine):
+    require_server(name)
+    with owner.owned_cluster(name, tmp_path) as theirs:
+        old, new, third = (node.url for node in theirs.nodes)
+        original = attach(theirs).in_force()
+        kill_at(theirs, other_k(theirs))
+        assert theirs.compare().status == "match"
+        wait_until(lambda: "before the run" in attach(theirs, new).leftover().text, "the record")
+        if name == "postgres":
+            theirs._ask(new, "SELECT pg_promote()")
+        else:
+            port = re.search(r":(\d+)", new)[1]
+            theirs._ask(old, "SET GLOBAL read_only = 1")
+            for statement in ("STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only = 0"):
+                theirs._ask(new, statement)
+            for statement in (
+                "STOP SLAVE",
+                f"CHANGE MASTER TO MASTER_PORT = {port}",
+                "START SLAVE",
+            ):
+                theirs._ask(third, statement)
+            wait_until(lambda: attach(theirs, new).revealed().followers, "a replica")
+        of_new = attach(theirs, new).in_force()
+        new_machine()
+        with pytest.raises(CleanupError, match=r"the former primary 127\S+ is unreachable or not"):
+            started(theirs, new)
+        started(theirs, new, follower_urls=(old,)).stop()
+        assert attach(theirs, old).in_force() == original
+        assert (attach(theirs, new).in_force(), attach(theirs, new).has_place()) == (of_new, False)
+
+
+@pytest.mark.engines("mariadb")
+def test_forged_record_runs_nothing(theirs):
+    kill_at(theirs, 1)
+    forged = {"read_only": "1", "rpl_semi_sync_master_enabled": "1; DROP DATABASE own"}
+    text = json.dumps({"run": "forged", "original": forged})
+    theirs._ask(theirs.leader_url, "UPDATE quorumeter.run SET record = %s", text)
+    assert "SET GLOBAL" not in attach(theirs).leftover().text
+    started(theirs).stop()
+
+
+@pytest.mark.engines("kv")
+def test_seed_workload_keeps_its_key_names_unless_they_are_taken(theirs, tmp_path):
+    def keys_of_a_sweep(cluster, out):
+        before, keys = snapshot(cluster), set()
+        options = "--workload", "seed", "--k", "1", "--delay", "100", "--out", tmp_path / out
+        with Tool(tmp_path).started("sweep", "--attach", cluster.leader_url, *options) as run:
+            wait_until(
+                lambda: keys.update(cluster.contents(cluster.leader_url)) or run.poll() is not None,
+                "the end of the sweep",
+                120,
+            )
+        assert snapshot(cluster) == before
+        return keys - before[0].keys() - {"quorumeter-run"}
+
+    assert {key.partition("-")[0] for key in keys_of_a_sweep(theirs, "taken")} == {"quorumeter"}
+    with owner.owned_cluster("kv", tmp_path) as empty:
+        empty._control.delete_all(empty.leader_url, [*empty.contents(empty.leader_url)])
+        assert {key.partition("-")[0] for key in keys_of_a_sweep(empty, "free")} == {"key"}
+
+
+@on_postgres
+def test_run_in_another_database_names_the_record(theirs):
+    sql(theirs, "CREATE DATABASE other")
+    kill_at(theirs, 0)
+    with pytest.raises(ClusterError, match="/postgres, which has its record") as refusal:
+        started(theirs, f"{theirs.leader_url.rpartition('/')[0]}/other")
+    owner.paste(theirs, owner.steps_after("run there", str(refusal.value)))
+    sql(theirs, "DROP DATABASE other WITH (FORCE)")
+
+
+@on_postgres
+def test_printed_statements_work_while_commits_wait_for_frozen_standbys(theirs):
+    printed = kill_at(theirs, 2)
+    with ExitStack() as stack:
+        for node in theirs.nodes[1:]:
+            faults.begin("pause", theirs, node)
+            stack.callback(faults.end, "pause", theirs, node)
+        writer = stack.enter_context(closing(psycopg.connect(theirs.leader_url, password=SECRET)))
+        writer.pgconn.send_query(b"INSERT INTO quorumeter.kv VALUES ('a', 'b')")
+        waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+        wait_until(lambda: sql(theirs, waiting), "a blocked commit")
+        owner.paste(theirs, owner.steps_after("If this run is killed", printed))
+
+
+@on_postgres
+def test_k_0_and_the_current_k_need_no_change_and_no_privilege(theirs, monkeypatch):
+    monkeypatch.setenv("PGOPTIONS", "-c work_mem=7MB")
+    owners.admit(theirs, ["CREATE ON DATABASE postgres", "pg_monitor"], SECRET)
+    loaded_at = sql(theirs, "SELECT pg_conf_load_time()")
+    for url in (theirs.leader_url, theirs.leader_url.replace("quorumeter@", "guest@")):
+        cluster = started(theirs, url, follows_load_url=True, planned_quorums=(0, 1))
+        for k in (0, 1, 0):
+            cluster.set_quorum(k)
+            query = "SELECT current_setting('synchronous_commit'), current_setting('work_mem')"
+            with psycopg.connect(cluster.load_url, password=SECRET) as session:
+                level, work_mem = session.execute(query).fetchone()
+            assert (level == "local", work_mem, cluster.quorum().k) == (k == 0, "7MB", k)
+        cluster.stop()
+    assert cluster.only_quorums() == (0, 1)
+    assert sql(theirs, "SELECT pg_conf_load_time()") == loaded_at
+    owners.dismiss(theirs, SECRET)
+    monkeypatch.delenv("PGOPTIONS")
+
+
+@on_postgres
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("work_mem", "77MB"),
+        ("effective_cache_size", "1001kB"),
+        ("lock_timeout", "1.5min"),
+        ("log_file_mode", "0640"),
+        ("random_page_cost", "1.23456789"),
+        ("enable_sort", "No"),
+        ("constraint_exclusion", "true"),
+        ("log_statement", "DDL"),
+        ("log_line_prefix", "%m "),
+        ("DateStyle", "german"),
+        ("default_text_search_config", "french"),
+    ],
+)
+def test_edit_is_pending_until_the_reload(theirs, name, value):
+    ask = attach(theirs)._ask_leader
+    for change in (f"SET {name} = '{value}'", f"RESET {name}"):
+        sql(theirs, f"ALTER SYSTEM {change}")
+        assert pending.pending_edits(ask) == [name]
+        sql(theirs, "SELECT pg_reload_conf()")
+        wait_until(lambda: not pending.pending_edits(ask), "the reload")
+
+
+@on_postgres
+def test_suggested_grants_reveal_a_pending_edit(theirs):
+    owners.admit(theirs, owners.RIGHTS["postgres"], SECRET)
+    url = theirs.leader_url.replace("quorumeter@", "guest@")
+    sql(theirs, "ALTER SYSTEM SET work_mem = '77MB'")
+    sql(theirs, re.search("`(GRANT .*?)`", attach(theirs, url, planned_quorums=(2,)).warning())[1])
+    with pytest.raises(ClusterError, match="an edit of work_mem awaits a reload"):
+        started(theirs, url, planned_quorums=(2,))
+    sql(theirs, "ALTER SYSTEM RESET work_mem")
+    owners.dismiss(theirs, SECRET)
+
+
+@on_postgres
+@pytest.mark.parametrize(("name", "value"), [("work_mem", "77MB"), (NAMES, "follower2")])
+def test_edit_during_a_run_is_neither_activated_nor_erased(theirs, name, value):
+    cluster = started(theirs)
+    cluster.set_quorum(2)
+    sql(theirs, f"ALTER SYSTEM SET {name} = '{value}'")
+    with pytest.raises(CleanupError, match=f"would also activate an edit of {name}"):
+        cluster.stop()
+    assert sql(theirs, f"SHOW {name}") != [(value,)]
+    sql(theirs, "SELECT pg_reload_conf()")
+    wait_until(lambda: sql(theirs, f"SHOW {name}") == [(value,)], "the owner's value")
+    started(theirs).stop()
+    assert sql(theirs, f"SHOW {name}") == [(value,)]
+    sql(theirs, f"ALTER SYSTEM RESET {name}")
+    theirs.set_quorum(1)
+
+
+@on_postgres
+def test_failed_cleanup_is_the_headline_and_the_exit_code(theirs, tmp_path):
+    def close_at_the_drop(statement, forward, close):
+        (close if statement[0] == "DROP TABLE IF" else forward)()
+
+    with closing(Proxy()) as proxy:
+        proxy.reset(close_at_the_drop)
+        command = sweep(proxy.url_for(theirs.leader_url), tmp_path / "out", "--k", "1")
+        done = Tool(tmp_path).run(*command, QUORUMETER_PASSWORD=SECRET)
+    owner.paste(theirs, owner.steps_after("manually, run", done.stderr))
+    assert done.returncode == 2
+    assert done.stdout.lstrip().startswith("The cleanup failed")
+    assert "# The cleanup failed" in (run_folder(tmp_path / "out") / "report.md").read_text("utf-8")
+
+
+@on_postgres
+def test_sweep_without_follower_urls_can_be_resumed(theirs, tmp_path):
+    tool, out = Tool(tmp_path), tmp_path / "out"
+    command = tool.command(*sweep(theirs.leader_url, out, "--k", "0,1", "--duration", "2"))
+    with subprocess.Popen(command, env=tool.environment | owner.passwords(theirs)) as run:
+        wait_rows(out, 1)
+        run.terminate()
+    done = tool.run("sweep", "--resume", run_folder(out), QUORUMETER_PASSWORD=SECRET)
+    assert sorted(row["k"] for row in rows_of(out)) == [0, 1], done.stderr
+
+
+@on_postgres
+@pytest.mark.parametrize("command", ["status", "parity"])
+def test_blocked_commits_are_a_problem(theirs, tmp_path, command):
+    theirs.apply_quorum("ANY 1 (absent)")
+    done = Tool(tmp_path).run(command, "--attach", theirs.leader_url, QUORUMETER_PASSWORD=SECRET)
+    theirs.set_quorum(1)
+    assert done.returncode == 2
+    assert "has k=1, but 0 standbys that can acknowledge" in done.stderr
