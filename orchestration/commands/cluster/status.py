@@ -38,8 +38,8 @@ def status(
 ) -> int:
     """Print the nodes of a cluster; exit code 2 if a node is unreachable or a link is down."""
     with _administer(attach_url, engine, password_file) as cluster:
-        is_changed = report_leftover(cluster.leftover())
         try:
+            is_changed = report_leftover(cluster.leftover())
             report = cluster.report_status()
         except ClusterError:
             if not is_json and (nodes := cluster.reachable_nodes()):

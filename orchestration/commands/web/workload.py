@@ -66,7 +66,7 @@ def locust_command(
         host = custom.host
     options += [f"--host={host}"] if host else []
     if isinstance(target.cluster, AttachedCluster) and target.cluster.key_prefix:
-        options.append(f"--key-prefix={target.cluster.key_prefix}")
+        options.append(f"--load-key-prefix={target.cluster.key_prefix}")
     if custom is None:
         return [sys.executable, "-m", "locust", "-f", str(locustfile_path("writes")), *options]
     return [*PROGRAM, f"--locustfile={custom.path}", *options, "--", *custom.arguments]

@@ -5,8 +5,8 @@ been saved. A setting is written only while it has a value that the record expec
 removed last, after everything else has been undone and read back. So a run either leaves the
 cluster as it found it, or it fails and leaves a record from which a later run can finish.
 
-If the engine has a `RecordStore`, the record is in the cluster. The local journal then says only
-that the place is ours, because its values would be stale after a repair from another machine.
+If the engine has a `RecordStore`, the record is in the cluster. The local journal's copy is then
+never used to restore a setting, because it is stale after a repair from another machine.
 """
 
 import os
@@ -99,7 +99,18 @@ class RestoredCluster(BaseCluster):
 
     def unrecorded_change(self) -> str:
         """Describe a value that is recognizably ours although the place has no record."""
+        copy = self._record_in_journal()
+        if copy and any(copy.is_ours(*setting) for setting in self.in_force().items()):
+            return (
+                f"The cluster has {_listed(self.in_force())}, as an earlier run left it, but that "
+                f"run's record is gone. To keep this value, delete "
+                f"{journal.path_of(self.journal_key)}. To restore the original, run:"
+                f"{self.steps(copy)}"
+            )
         return ""
+
+    def remove_own_data(self) -> None:
+        """Remove what can be told from the data of a run that has taken over."""
 
     @cached_property
     def journal_key(self) -> str:
@@ -127,9 +138,10 @@ class RestoredCluster(BaseCluster):
         """Return what another run has changed and not undone. Nothing is written."""
         try:
             record = self.stored_record()
+            if not (record and record.original) and (change := self.unrecorded_change()):
+                return Leftover(change)
             if record is None:
-                change = self.unrecorded_change()
-                return Leftover(change) if change else None
+                return None
             is_alive = self._is_alive(record, may_write=False)
         except InUseError:
             return Leftover("A Quorumeter run on this machine is using the cluster.", is_live=True)
@@ -149,10 +161,11 @@ class RestoredCluster(BaseCluster):
         """Clean up after an earlier run. Unless the block fails, keep others away until `stop`."""
         with ExitStack() as claim:
             self._claim_cluster(claim)
-            if record := self.stored_record():
-                self._repair(record)
-            if change := self.unrecorded_change():
+            record = self.stored_record()
+            if not (record and record.original) and (change := self.unrecorded_change()):
                 raise ClusterError(change)
+            if record:
+                self._repair(record)
             yield
             self._claim = claim.pop_all()
 
@@ -168,13 +181,14 @@ class RestoredCluster(BaseCluster):
         if is_alive:
             origin = f" ({record.origin})" if record and record.origin else ""
             raise InUseError(
-                f"Another quorumeter command{origin} is using this cluster. Wait for it to "
+                f"Another quorumeter command is using this cluster{origin}. Wait for it to "
                 "finish, then try again."
             )
 
     def _is_alive(self, record: Record, *, may_write: bool) -> bool | None:
         # For a run of this machine's journal, `stored_record` has checked the process.
-        if self._store is None or record.run in {"", journal.recorded_run(self.journal_key)}:
+        copy = self._record_in_journal()
+        if self._store is None or not record.run or (copy and copy.run == record.run):
             return False
         return self._store.is_claimed(may_write=may_write)
 
@@ -214,14 +228,7 @@ class RestoredCluster(BaseCluster):
             command_k=command.original if command and isinstance(self, ShowsQuorum) else None,
         )
         self._announce(record)
-        self.record = record
-        try:
-            journal.record_settings(
-                self.journal_key, {} if self._store else original, run=record.run
-            )
-        except OSError:
-            if self._store is None:
-                raise
+        self._save_in_journal(record)
         with self.context.held():
             if self._store:
                 self._store.fence()
@@ -259,7 +266,8 @@ class RestoredCluster(BaseCluster):
 
         def look() -> tuple[bool, Mapping[str, str]]:
             self.check()
-            return self._is_superseded(record), self.in_force()
+            stored = self._record_in_cluster() if self._store else record
+            return stored is None or stored.run != record.run, self.in_force()
 
         try:
             is_superseded, in_force = with_retries(look)
@@ -270,8 +278,8 @@ class RestoredCluster(BaseCluster):
             ) from problem
         if is_superseded:
             raise ClusterError(
-                "Another run has taken over the cluster while this one was suspended or "
-                "disconnected. Resume this run when the other has finished."
+                "The record of this run is no longer in the cluster. Someone has removed it, or "
+                "another run has taken over while this one was suspended. Start the command again."
             )
         if not all(record.is_expected(name, value) for name, value in in_force.items()):
             raise ClusterError(
@@ -292,10 +300,18 @@ class RestoredCluster(BaseCluster):
         self.context.say(f"If this run is killed, undo its changes with:{self.steps(record)}")
 
     def _save(self, record: Record) -> None:
-        self.record = record
+        self._save_in_journal(record)
         if self._store:
             self._store.fence()
             self._store.write(record.text)
+
+    def _save_in_journal(self, record: Record) -> None:
+        self.record = record
+        if self._store is None:
+            journal.record_settings(self.journal_key, record.original)
+        else:
+            with suppress(OSError):  # such as a read-only home folder
+                journal.record_settings(self.journal_key, {}, record=record.text)
 
     # --- the cleanup ------------------------------------------------------------------------------
 
@@ -318,6 +334,8 @@ class RestoredCluster(BaseCluster):
             return
         with suppress(ClusterError):
             self.reconnect()
+            if self._store and self.record and self._store.server()[1] != self.record.server_id:
+                command.note_failover()
         try:
             command.restore()
         except ClusterError as problem:
@@ -338,7 +356,8 @@ class RestoredCluster(BaseCluster):
     def _undo(self, record: Record) -> None:
         self.reconnect()
         self.check()  # if the server is silent, wait for it only once
-        if self._is_superseded(record):
+        if (stored := self._record_in_cluster()) and stored.run != record.run:
+            self.remove_own_data()
             return
         if self._store:
             self._store.fence()
@@ -353,15 +372,17 @@ class RestoredCluster(BaseCluster):
         if self.has_place():
             self.remove_place()
             if self.has_place():
-                raise ClusterError(f"another client has added something to {self.place}")
-
-    def _is_superseded(self, record: Record) -> bool:
-        stored = self._record_in_cluster()
-        return stored is not None and stored.run != record.run
+                raise ClusterError(
+                    f"another client has added something to {self.place}. If you need it, move it "
+                    "elsewhere before you clean up"
+                )
 
     @cached_property
     def _store(self) -> RecordStore | None:
         return self.record_store()
+
+    def _record_in_journal(self) -> Record | None:
+        return Record.parse(journal.recorded_text(self.journal_key))
 
     def _record_in_cluster(self) -> Record | None:
         return Record.parse(self._store.read()) if self._store else None

@@ -61,7 +61,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
         partitioned: by name, the URLs of the nodes that may have to be reconnected.
         engine: the engine of these nodes.
         reminder: what the next command prints, if only the user can restore the settings.
-        run: the `Record.run` of the owner.
+        record: the text of its `Record`.
     """
 
     owner: ProcessMark
@@ -70,16 +70,17 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     partitioned: dict[str, str] = {}
     engine: str = ""
     reminder: str = ""
-    run: str = ""
+    record: str = ""
 
 
 def record_settings(
-    cluster: str, settings: Mapping[str, str], reminder: str = "", run: str = ""
+    cluster: str, settings: Mapping[str, str], reminder: str = "", record: str = ""
 ) -> None:
     """Save a cluster's settings before any of them is changed."""
     owner = processes.mark(os.getpid())
     _write(
-        path_of(cluster), Entry(owner=owner, settings=dict(settings), reminder=reminder, run=run)
+        path_of(cluster),
+        Entry(owner=owner, settings=dict(settings), reminder=reminder, record=record),
     )
 
 
@@ -98,9 +99,9 @@ def recorded_settings(cluster: str) -> dict[str, str] | None:
     return None if entry is None else entry.settings
 
 
-def recorded_run(cluster: str) -> str:
+def recorded_text(cluster: str) -> str:
     entry = _read(path_of(cluster))
-    return entry.run if entry else ""
+    return entry.record if entry else ""
 
 
 def forget_settings(cluster: str) -> None:

@@ -29,6 +29,8 @@ EFFECT_TIMEOUT_S = 60.0
 MANAGER_CYCLE_S = 21.0
 # A manager can pass through other lists of followers on its way to the final one.
 STABLE_S: Final = 0.5
+# A failure that takes this long is a timeout.
+SILENT_S: Final = 4.0
 _UNKNOWN: Final = -1
 SHOWN_LINES: Final = 5
 SHOWN_CHARACTERS: Final = 1_000
@@ -63,6 +65,9 @@ class QuorumCommand(ABC):
 
     def check_trial(self) -> None:  # noqa: B027 - as above
         """Raise `ClusterError` if the load since `set` is known to have had another k."""
+
+    def note_failover(self) -> None:  # noqa: B027 - as above
+        """The new leader's k proves nothing about the command's effect."""
 
     @abstractmethod
     def restore(self) -> None:
@@ -123,7 +128,7 @@ class ServerQuorumCommand(QuorumCommand):
         self._requested = _UNKNOWN
         output = self._run(k)
         deadline_s = time.monotonic() + EFFECT_TIMEOUT_S
-        while not with_retries(lambda: self._has_settled(k)):
+        while not with_retries(lambda: self._has_settled_unless_down(k)):
             if time.monotonic() > deadline_s:
                 raise ClusterError(
                     f"The --set-quorum command succeeded for k={k}, but that k was not in effect "
@@ -149,8 +154,8 @@ class ServerQuorumCommand(QuorumCommand):
         k = self.original
         if self._is_overridden():
             self._context.say(
-                "The write quorum was changed outside this run, and that change is kept. To "
-                f"return to the original k={k}, run: {self._by_hand}"
+                "The write quorum was changed outside this run, and that change is kept. If the "
+                f"manager made it, or to return to the original k={k}, run: {self._by_hand}"
             )
             journal.forget_settings(_journal_key(self._key))
             return
@@ -171,13 +176,16 @@ class ServerQuorumCommand(QuorumCommand):
             )
         journal.forget_settings(_journal_key(self._key))
 
+    def note_failover(self) -> None:
+        self._requested = _UNKNOWN
+
     def _is_overridden(self) -> bool:
         """Whether someone else has changed k.
 
         While a follower is down, a manager lowers k but keeps the run's in its configuration.
         """
         requested, shown = self._requested, self._shown()
-        if requested in {_UNKNOWN, shown} or shown is None:
+        if requested in {_UNKNOWN, shown} or shown is None or shown == self.original:
             return False
 
         def is_explained() -> bool:
@@ -189,6 +197,17 @@ class ServerQuorumCommand(QuorumCommand):
         with suppress(ClusterError):
             return self._cluster.configured_quorum()
         return None
+
+    def _has_settled_unless_down(self, k: int) -> bool:
+        """The command may restart the server, so only a silent one is an error."""
+        began_s = time.monotonic()
+        try:
+            return self._has_settled(k)
+        except ClusterError:
+            if time.monotonic() - began_s > SILENT_S:
+                raise
+        time.sleep(STABLE_S)
+        return False
 
     def _has_settled(self, k: int) -> bool:
         setting = quorum_setting_of(self._cluster)

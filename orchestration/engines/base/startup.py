@@ -11,6 +11,7 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import CleanupError, ClusterError, QuorumeterError
+from orchestration.system.interrupt import Interrupted
 
 
 def new_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
@@ -41,8 +42,12 @@ def running_cluster(cluster: Cluster, context: ClusterContext) -> Iterator[Clust
                 cluster.stop()
             except ClusterError as problem:
                 # The first error is the one to raise, unless a user's cluster remains changed.
-                if isinstance(problem, CleanupError) and isinstance(error, QuorumeterError):
-                    context.say(str(error))
+                if isinstance(problem, CleanupError) and isinstance(
+                    error, QuorumeterError | Interrupted
+                ):
+                    context.say(
+                        f"The run was {error}." if isinstance(error, Interrupted) else str(error)
+                    )
                     raise
                 context.say(str(problem))
         raise

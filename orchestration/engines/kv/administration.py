@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from typing import Any
 
 from orchestration.engines.interface.administration import (
@@ -19,7 +20,7 @@ from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.engines.interface.status import Leftover
 from orchestration.engines.kv import KV, failover
 from orchestration.engines.kv.attached import AttachedKvCluster
-from orchestration.engines.kv.client import NodeClient, newest_leader
+from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.description import Target, describe_target, recorded_target, target_at
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.inspection import inspect
@@ -44,13 +45,14 @@ class KvAdministration(Administration):
     ) -> None:
         self._control, self._urls, self._kept = control, tuple(urls), kept
 
-    def _find_target(self) -> Target:
+    @cached_property
+    def _target(self) -> Target:
         if self._kept is not None:
             return recorded_target(self._kept, self._control)
         return target_at(self._urls[0], self._control)
 
     def report_status(self) -> StatusReport:
-        document = describe_target(self._find_target(), self._control)
+        document = describe_target(self._target, self._control)
         notes = []
         if hidden := [node["url"] for node in document["nodes"] if "unreachable" in node]:
             notes.append(
@@ -65,13 +67,12 @@ class KvAdministration(Administration):
         )
 
     def leftover(self) -> Leftover | None:
+        url = self._target.leader_url
+        if isinstance(self._target.answers.get(url), ClusterError):
+            return None
+        spec = ClusterSpec(engine=KV.name, location=Attached(url))
         with suppress(ClusterError):  # the command itself then reports the cluster's state
-            answers = self._control.healths(self._urls)
-            reachable = [url for url in answers if not isinstance(answers[url], ClusterError)]
-            if reachable:
-                location = Attached(newest_leader(answers) or reachable[0])
-                spec = ClusterSpec(engine=KV.name, location=location)
-                return AttachedKvCluster(spec, ClusterContext(), self._control).leftover()
+            return AttachedKvCluster(spec, ClusterContext(), self._control).leftover()
         return None
 
     def reachable_nodes(self) -> NodeTable | None:
@@ -81,7 +82,7 @@ class KvAdministration(Administration):
         return None
 
     def compare(self, say: Callable[[str], None]) -> Parity:
-        target = self._find_target()
+        target = self._target
         delays = self._control.delays(target.leader_url)
         followers = target.follower_urls.values()
         answers = target.answers or self._control.healths(followers)

@@ -159,8 +159,9 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
 
     def promote_node(self, node_id: str, *, force: bool) -> Promotion:
         promotion = super().promote_node(node_id, force=force)
-        if promotion.is_forced:  # it can lose our last change of k, like any write
+        if promotion.is_forced and self.record:  # it can lose the record, or our last change of k
             with suppress(ClusterError):
+                self._save(self.record)
                 self.expect({QUORUM: [self.in_force()[QUORUM]]})
         return promotion
 
@@ -185,7 +186,8 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         return str(self._control.status(self._leader_url).get("cluster_id") or self._leader_url)
 
     def record_store(self) -> RecordKey:
-        return RecordKey(self._control, lambda: self._leader_url)
+        is_interactive = not (self.context.planned_quorums or self.context.may_fail)
+        return RecordKey(self._control, lambda: self._leader_url, is_interactive)
 
     def leftover(self) -> Leftover | None:
         with suppress(ClusterError):  # a follower has the record too
@@ -206,6 +208,10 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
 
     def remove_place(self) -> None:
         self._control.delete_all(self._leader_url, [*self._test_keys(), QUESTION_KEY, RECORD_KEY])
+
+    def remove_own_data(self) -> None:
+        if self.key_prefix:
+            self._control.delete_all(self._leader_url, self._test_keys())
 
     def _test_keys(self) -> list[str]:
         original, contents = self._original, self._control.dump(self._leader_url)

@@ -260,7 +260,8 @@ class NodeClient:
         response = self._answer("GET", url, path)
         if response.status_code == HTTPStatus.NOT_FOUND:
             return None
-        return str(self._body_of(response, "GET", url, path)["value"])
+        value: str | None = self._body_of(response, "GET", url, path).get("value")
+        return value
 
     def put(self, url: str, key: str, value: str, *, timeout_s: float) -> dict[str, Any]:
         """Write a key; return the node's response once the write is acknowledged.

@@ -20,19 +20,21 @@ QUESTION_KEY: Final = "quorumeter-question"
 
 @dataclass
 class RecordKey:
+    """``is_interactive`` is for the live page, which must lower k while writes are blocked."""
+
     control: NodeClient
     leader_url: Callable[[], str]
+    is_interactive: bool
     _is_written: bool = False
 
     def read(self) -> str:
         return self.control.get(self.leader_url(), RECORD_KEY) or ""
 
     def write(self, text: str) -> None:
-        if not self._is_written:
+        if not (self._is_written and self.is_interactive):
             self.control.put(self.leader_url(), RECORD_KEY, text, timeout_s=CONTROL_TIMEOUT_S)
             self._is_written = True
             return
-        # The live page must be able to lower k while writes are blocked.
         with suppress(OutcomeUnknownError, NotNowError):
             self.control.put(self.leader_url(), RECORD_KEY, text, timeout_s=LOOK_TIMEOUT_S)
 

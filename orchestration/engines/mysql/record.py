@@ -44,7 +44,7 @@ class RecordTable:
         return self.address, self.ask(SERVER_ID)[0][0]
 
     def fence(self) -> None:
-        lock = "SELECT GET_LOCK('quorumeter writer', 1), IS_USED_LOCK('quorumeter writer')"
+        lock = "SELECT GET_LOCK('quorumeter.writer', 1), IS_USED_LOCK('quorumeter.writer')"
         ((is_ours, holder),) = self.ask(lock)
         if not is_ours:
             if holder:
@@ -54,7 +54,7 @@ class RecordTable:
     def claim(self) -> bool:
         # The server then frees the lock a minute after its holder's machine has vanished.
         self.ask_apart("SET SESSION wait_timeout = 60")
-        return bool(self.ask_apart("SELECT GET_LOCK('quorumeter run', 0)")[0][0])
+        return bool(self.ask_apart("SELECT GET_LOCK('quorumeter.run', 0)")[0][0])
 
     def release(self) -> None:
         self.close_apart()
@@ -63,5 +63,5 @@ class RecordTable:
         del may_write
         if self.is_replica():  # it does not show the locks of its primary
             return None
-        holder = "SELECT IS_USED_LOCK('quorumeter run')"
+        holder = "SELECT IS_USED_LOCK('quorumeter.run')"
         return holds_within(record.GRACE_S, lambda: bool(self.ask(holder)[0][0]))

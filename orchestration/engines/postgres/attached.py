@@ -248,7 +248,10 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         if not is_edited and not self.location.quorum_command:
             sentences.append("The run changes no setting of the server.")
         if self.only_quorums():
-            sentences.append(f"It cannot do so because {self.why_fixed()}. {self.how_to_vary()}")
+            sentences.append("It measures your list of standbys as it is.")
+            sentences.append(
+                f"It cannot change that list because {self.why_fixed()}. {self.how_to_vary()}"
+            )
         if is_edited and not pending.are_files_visible(self._ask_leader):
             ((user,),) = self._ask_leader("SELECT quote_ident(current_user)")
             sentences.append(
@@ -412,7 +415,11 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         in_force = self._value()[0]
         original = self.record.original if self.record else self.setting()
         wanted = self._value_for(k, original[SETTING]) if original else in_force
-        is_local = self.context.follows_load_url and k == 0 < quorum_of(wanted)
+        is_local = (
+            self.context.follows_load_url
+            and k == 0 < quorum_of(wanted)
+            and not self._first_true(NOT_WAITING)
+        )
         if not is_local and k != quorum_of(wanted) and not self.is_quorum_fixed():
             raise ClusterError(
                 f"Cannot set k={k}, because {self.why_fixed() or 'it was not planned'}."
@@ -430,7 +437,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         """Keep the owner's value if possible. If other k are compared, all get the same list."""
         if self.context.follows_load_url:
             is_customized = bool(self.spec.settings or self.location.replica_names)
-            is_usable = k == quorum_of(owners) <= sum(is_listed(n, owners) for n in self.counted())
+            listed = [r.name for r in self.receivers() if is_listed(r.name, owners)]
+            is_usable = k == quorum_of(owners) <= len(listed) and {*listed} <= {*self.counted()}
             is_alone = set(self.context.planned_quorums) <= {0, k}
             if k == 0 or (is_usable and is_alone and not is_customized):
                 return owners
@@ -440,6 +448,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def setting(self) -> Mapping[str, str]:
         """``synchronous_standby_names``, and the file that sets it."""
         value, file = self._value()
+        if not self.record and (stored := self.stored_record()) and SETTING in stored.changed:
+            value = stored.original[SETTING]  # the run will first restore that
         planned = self.context.planned_quorums
         is_needed = not planned or any(self._value_for(k, value) != value for k in planned)
         return {SETTING: value, "file": file} if is_needed and self.may_edit_setting() else {}
@@ -513,6 +523,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         raise self.former_leader_error(stored)
 
     def unrecorded_change(self) -> str:
+        if change := super().unrecorded_change():
+            return change
         value, file = self._value()
         if not restoring.could_be_ours(value, file):
             return ""

@@ -53,8 +53,8 @@ def restore(ask: Ask, record: Record) -> None:
     if not is_ours(*value_in_force(ask)):
         return
     edits = [name for name in pending_edits(ask) if name != STANDBY_NAMES]
-    value, file = written_standby_names(ask) or ("", "")
-    if file.endswith(AUTO_FILE) and value != original[STANDBY_NAMES]:
+    written = written_standby_names(ask)
+    if written and written[0] != original[STANDBY_NAMES]:
         edits.append(STANDBY_NAMES)
     if edits:
         raise ClusterError(

@@ -178,7 +178,11 @@ class LoadPlan(LoadSettings):
         is_in_form=False,
     )
     key_prefix: str = _setting(
-        "", "--key-prefix", "Text to put before the name of each key", _SELDOM, is_in_form=False
+        "",
+        "--load-key-prefix",
+        "Text to put before the name of each key",
+        _SELDOM,
+        is_in_form=False,
     )
 
     def __post_init__(self) -> None:

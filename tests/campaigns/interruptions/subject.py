@@ -101,6 +101,7 @@ class Subject:
         options, k = ["--attach", url, "--engine", name, "--yes"], OTHER_K.get(name, "1")
         if command == "chaos":
             options += [f"--follower={self._proxy.url_for(node.url)}" for node in cluster.nodes]
+            options += ["--allow-faults", "leader,follower1,follower2"]
             return ["chaos", *options, "--k", k, "--kills", "1", "--rate", "50"]
         if name == "kv" and command != "next":
             options += ["--delay", "1"]

@@ -385,3 +385,31 @@ def test_blocked_commits_are_a_problem(theirs, tmp_path, command):
     theirs.set_quorum(1)
     assert done.returncode == 2
     assert "has k=1, but 0 standbys that can acknowledge" in done.stderr
+
+
+@pytest.mark.engines("postgres", "mariadb")
+def test_k_of_a_killed_run_is_reported_although_its_record_was_dropped(theirs):
+    kill_at(theirs, 0)
+    attach(theirs).remove_place()
+    assert "record is gone" in attach(theirs).leftover().text
+    with pytest.raises(ClusterError, match="record is gone") as refusal:
+        started(theirs)
+    owner.paste(theirs, owner.steps_after("original, run", str(refusal.value)))
+    wait_until(lambda: attach(theirs).leftover() is None, "the reload")
+
+
+@on_postgres
+def test_confirmation_after_a_kill_starts_from_the_owners_value(theirs):
+    kill_at(theirs, 2)
+    warning = attach(theirs, follows_load_url=True, planned_quorums=(0, 2)).warning()
+    assert f"restores {NAMES} = 'ANY 1" in warning
+    started(theirs).stop()
+
+
+@on_postgres
+def test_sessions_that_do_not_even_flush_stay_so(theirs):
+    url = f"{theirs.leader_url}?options=-c%20synchronous_commit%3Doff"
+    cluster = started(theirs, url, follows_load_url=True)
+    cluster.set_quorum(0)
+    cluster.stop()
+    assert cluster.load_url == url

@@ -46,6 +46,7 @@ ODD_PLAN = LoadPlan(
     total_requests=4321,
     write_quorum=2,
     trial="block1-k2",
+    key_prefix="ours-",
 )
 
 
