@@ -126,10 +126,13 @@ class RestoredCluster(BaseCluster):
 
     def describe_recovery(self, setting: Mapping[str, str]) -> str:
         """Report what was cleaned up after a killed run."""
-        now = f" It now has {_listed(self.in_force() or self.setting())}." if setting else ""
+        now = (
+            f" The {self.engine.leader_noun} now has {_listed(self.in_force() or self.setting())}."
+            if setting
+            else ""
+        )
         return (
-            f"An earlier run on {self.leader_url} did not finish its cleanup. Removed "
-            f"{self.place}.{now}"
+            f"An earlier run on this cluster did not finish its cleanup. Removed {self.place}.{now}"
         )
 
     # --- other runs -------------------------------------------------------------------------------
@@ -391,7 +394,22 @@ class RestoredCluster(BaseCluster):
 
     def steps(self, record: Record | None = None) -> str:
         """Return `by_hand` as the end of a message, on lines of its own."""
-        return "\n" + textwrap.indent(self.by_hand(record.original if record else {}), "  ")
+        steps = self.by_hand(record.original if record else {})
+        if record and record.server:  # SQL, whose two parts a failover sends to different servers
+            removal = self.by_hand({})
+            if restoring := steps.removesuffix(removal):
+                restoring = f"-- Only on {record.server}, unless you have set k since:\n{restoring}"
+            steps = f"{restoring}-- Only on the current {self.engine.leader_noun}:\n{removal}"
+        return "\n" + textwrap.indent(steps, "  ")
+
+    def left_to_restore(self, record: Record, /) -> dict[str, str]:
+        """Return `Record.original` without what is known to be restored, or set by the owner."""
+        settled = {*(record.expected or ())} - {*record.changed}
+        with suppress(ClusterError):
+            if record.changed and self._store and self._store.server()[1] == record.server_id:
+                now = self.in_force()
+                settled |= {name for name in now if not record.is_expected(name, now[name])}
+        return {name: value for name, value in record.original.items() if name not in settled}
 
     def describe_original(self, setting: Mapping[str, str]) -> str:
         return _listed(dict([*setting.items()][: self.settings_of_k]))
@@ -400,8 +418,7 @@ class RestoredCluster(BaseCluster):
         noun = self.engine.leader_noun
         return ClusterError(
             f"the former {noun} {record.server} is unreachable or not in the address. Name it with "
-            f"--follower. Or restore its setting manually if it still exists, and remove "
-            f"{self.place} on the new {noun}"
+            f"--follower, or clean up manually. Skip its part only if that server no longer exists"
         )
 
     def _describe_leftover(self, record: Record, *, is_alive: bool | None) -> str:
@@ -413,7 +430,8 @@ class RestoredCluster(BaseCluster):
 
     def _describe_remains(self, record: Record) -> str:
         sentences = [f"The cluster may still contain {self.place}."]
-        if record.changed:
+        rest = replace(record, original=self.left_to_restore(record))
+        if record.changed and rest.original:
             sentences.append(
                 f"The settings of {record.server or 'the cluster'} may still be changed; before "
                 f"the run it had {self.describe_original(record.original)}."
@@ -425,7 +443,7 @@ class RestoredCluster(BaseCluster):
                 f"Before the run it had k={k}. To restore that, first run your --set-quorum "
                 f"command with QUORUMETER_K={k} and QUORUMETER_ORIGINAL_K={k}."
             )
-        return f"{' '.join(sentences)} To clean up manually, run:{self.steps(record)}"
+        return f"{' '.join(sentences)} To clean up manually, run:{self.steps(rest)}"
 
 
 def _listed(settings: Mapping[str, str]) -> str:

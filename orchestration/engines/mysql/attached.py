@@ -47,6 +47,9 @@ STATEMENTS = (
     "UPDATE quorumeter.{0} SET value = ''",
     "DELETE FROM quorumeter.{0}",
 )
+IGNORES_READ_ONLY = re.compile(
+    r"GRANT .*\b(ALL PRIVILEGES|SUPER|CONNECTION_ADMIN|READ_ONLY ADMIN)\b.* ON \*\.\*"
+)
 FILTERED = f"{safety.FILTERED}. Use a staging system without that filter"
 
 
@@ -209,6 +212,12 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             *self._describe_connection(),
             "Every semi-synchronous replica can acknowledge a commit, even a delayed one.",
         ]
+        grants = [grant for (grant,) in self._ask(self.leader_url, "SHOW GRANTS")]
+        if any(map(IGNORES_READ_ONLY.match, grants)):
+            caveats.append(
+                "This user can write to a read-only server, so a switchover during the run can "
+                "break replication. Prefer a user with only the required privileges."
+            )
         if len(self.follower_urls) < followers:
             caveats.append(
                 "It is not known whether the replicas flush their relay logs to disk, so the "
@@ -317,9 +326,19 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
         for name, statement in _statements_to_restore(setting).items():
             if is_ours(name):
+                self._refuse_to_enable_on_replica(url, statement)
                 self._ask(url, statement)
                 if is_ours(name):
                     raise ClusterError(f"{statement} had no effect")
+
+    def _refuse_to_enable_on_replica(self, url: str, statement: str) -> None:
+        """A failover tool may have set 0 too. With 1, a replica can wait for its own replicas."""
+        status = self._visible_replication(url) if statement.endswith("enabled = 1") else None
+        if status and _is_replicating(status):
+            raise ClusterError(
+                f"{url} has become a replica. Turn semi-synchronous replication back on there "
+                "only if your other replicas have that setting too"
+            )
 
     def _changed_server(self, stored: Record) -> str:
         """The settings are not replicated, so after a failover only the former primary has them."""

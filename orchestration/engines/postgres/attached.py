@@ -32,15 +32,17 @@ from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
     is_listed,
+    listed_names,
     literal,
     quorum_of,
+    quoted_name,
     standby_names,
 )
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.text import exact, series
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from orchestration.analysis.guarantees import QuorumSetting
     from orchestration.engines.interface.revealed import Revealed
@@ -132,6 +134,10 @@ END_WRITES_BY_HAND = (
     "relation = to_regclass('quorumeter.kv') AND datname = current_database() AND "
     "wait_event = 'SyncRep'"
 )
+COPIES = (
+    f"A backup or a standby that is copied during the run keeps the run's {SETTING} in its "
+    "postgresql.auto.conf, and the run cannot restore that."
+)
 HAS_OTHER_RELATIONS = """
 SELECT FROM pg_class WHERE relnamespace = 'quorumeter'::regnamespace
   AND relname NOT IN ('kv', 'kv_pkey')
@@ -172,7 +178,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     place = "the schema quorumeter"
     opening = SHORT_WAITS
     silence_limit_s = apply_timeout_s = SILENCE_LIMIT_S
-    _has_local_commits = False
+    _has_local_commits = _awaits_reload = False
 
     @cached_property
     def leader_url(self) -> str:
@@ -252,6 +258,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             sentences.append(
                 f"It cannot change that list because {self.why_fixed()}. {self.how_to_vary()}"
             )
+        if is_edited:
+            sentences.append(COPIES)
         if is_edited and not pending.are_files_visible(self._ask_leader):
             ((user,),) = self._ask_leader("SELECT quote_ident(current_user)")
             sentences.append(
@@ -446,13 +454,16 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return standby_names(method, k, [*self.counted(), MARK])
 
     def setting(self) -> Mapping[str, str]:
-        """``synchronous_standby_names``, and the file that sets it."""
+        """``synchronous_standby_names``, the file that sets it, and the connected receivers."""
         value, file = self._value()
         if not self.record and (stored := self.stored_record()) and SETTING in stored.changed:
             value = stored.original[SETTING]  # the run will first restore that
         planned = self.context.planned_quorums
         is_needed = not planned or any(self._value_for(k, value) != value for k in planned)
-        return {SETTING: value, "file": file} if is_needed and self.may_edit_setting() else {}
+        if not is_needed or not self.may_edit_setting():
+            return {}
+        receivers = ", ".join(quoted_name(receiver.name) for receiver in self.receivers())
+        return {SETTING: value, "file": file, "receivers": receivers}
 
     def in_force(self) -> Mapping[str, str]:
         value = self._value()[0]
@@ -508,7 +519,20 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def restore(self, setting: Mapping[str, str]) -> None:
         stored = self.record or Record(run="", original=dict(setting))
         if stored.changed:
-            restoring.restore(partial(self._ask, self._changed_server(stored)), stored)
+            try:
+                restoring.restore(partial(self._ask, self._changed_server(stored)), stored)
+            except restoring.ReloadWithheldError:
+                self._awaits_reload = True
+                raise
+
+    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+        return [*super().cleanup_steps(setting), partial(self._warn_of_copies, setting)]
+
+    def _warn_of_copies(self, setting: Mapping[str, str]) -> None:
+        if "receivers" in setting:
+            known = Counter(listed_names(setting["receivers"]))
+            if new := Counter(receiver.name for receiver in self.receivers()) - known:
+                self.context.say(f"New since the run began: {series(sorted(new))}. {COPIES}")
 
     def _changed_server(self, stored: Record) -> str:
         """The setting is not replicated, so after a failover only the former primary has it."""
@@ -525,6 +549,15 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def unrecorded_change(self) -> str:
         if change := super().unrecorded_change():
             return change
+        for url in self.follower_urls:
+            with suppress(ClusterError):
+                value, _ = restoring.value_in_force(partial(self._ask, url))
+                if restoring.is_marked(value):
+                    return (
+                        f"The standby {url} has {SETTING} = {literal(value)}, which a Quorumeter "
+                        "run has set. It applies after a promotion. Set the value that you want "
+                        "there with ALTER SYSTEM, and reload."
+                    )
         value, file = self._value()
         if not restoring.could_be_ours(value, file):
             return ""
@@ -548,10 +581,18 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             )
         return ""
 
+    def left_to_restore(self, stored: Record) -> dict[str, str]:
+        setting = super().left_to_restore(stored)
+        if SETTING not in setting:
+            return {}
+        return {"reload": "only"} if self._awaits_reload else setting
+
     def by_hand(self, setting: Mapping[str, str]) -> str:
         statements = []
         if SETTING in setting:
-            statements = [restoring.statement_to_restore(setting), "SELECT pg_reload_conf()"]
+            statements.append(restoring.statement_to_restore(setting))
+        if setting:
+            statements.append("SELECT pg_reload_conf()")
         drop = f"DROP TABLE IF EXISTS {TABLE}; DROP SCHEMA IF EXISTS quorumeter"
         statements += [
             END_WRITES_BY_HAND,

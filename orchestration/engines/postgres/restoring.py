@@ -19,6 +19,10 @@ SELECT setting, coalesce(sourcefile, '') FROM pg_settings WHERE name = 'synchron
 """
 
 
+class ReloadWithheldError(ClusterError):
+    """The files are restored, but only the owner may reload them."""
+
+
 def value_in_force(ask: Ask) -> tuple[str, str]:
     """Return the value of the setting, and the file that sets it; "" if none does."""
     value, file = ask(_VALUE)[0]
@@ -57,10 +61,10 @@ def restore(ask: Ask, record: Record) -> None:
     if written and written[0] != original[STANDBY_NAMES]:
         edits.append(STANDBY_NAMES)
     if edits:
-        raise ClusterError(
+        raise ReloadWithheldError(
             f"the run's {STANDBY_NAMES} is no longer in the configuration files, but it stays in "
-            f"force until a reload, which would also activate an edit of {series(edits)}. When "
-            "that edit is ready, run SELECT pg_reload_conf(), and skip the ALTER SYSTEM below"
+            f"force until a reload, which would also activate an edit of {series(edits)}. Clean "
+            "up when that edit is ready"
         )
     ask("SELECT pg_reload_conf()")
     wait_until(

@@ -19,8 +19,12 @@ def sufficient_levels(ack: str) -> list[str]:
 
 def standby_names(method: str, k: int, names: Iterable[str]) -> str:
     """Return 'ANY 1 ("db-2", "db-3")'; unquoted, a name with a hyphen is a syntax error."""
-    quoted = ('"' + name.replace('"', '""') + '"' for name in dict.fromkeys(names))
+    quoted = map(quoted_name, dict.fromkeys(names))
     return f"{method} {k} ({', '.join(quoted)})" if k else ""
+
+
+def quoted_name(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
 
 
 def literal(text: str) -> str:

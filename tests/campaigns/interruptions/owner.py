@@ -88,9 +88,10 @@ def passwords(cluster):
 
 
 def steps_after(heading, output):
-    """The indented lines below each line that matches."""
+    """The indented lines below each line that matches, without comments."""
     blocks = re.findall(rf"(?m){heading}.*:\n((?:  .*\n)+)", f"{output}\n")
-    return [line.strip() for block in blocks for line in block.splitlines()]
+    lines = [line.strip() for block in blocks for line in block.splitlines()]
+    return [line for line in lines if not line.startswith("--")]
 
 
 def paste(cluster, steps):

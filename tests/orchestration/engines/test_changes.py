@@ -89,9 +89,9 @@ def kill_at(theirs, k):
     return killed.stdout
 
 
-def sql(theirs, *statements):
+def sql(theirs, statement):
     theirs._forget(theirs.leader_url)
-    return [theirs._ask(theirs.leader_url, statement) for statement in statements][-1]
+    return theirs._ask(theirs.leader_url, statement)
 
 
 def sweep(url, out, *options):
@@ -217,6 +217,13 @@ def test_former_primary_is_restored_after_a_failover(name, require_server, tmp_p
         new_machine()
         with pytest.raises(CleanupError, match=r"the former primary 127\S+ is unreachable or not"):
             started(theirs, new)
+        assert "-- Only on the current primary:" in attach(theirs, new).leftover().text
+        if name == "mariadb":
+            theirs._ask(old, f"CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {port}")
+            theirs._ask(old, "START SLAVE SQL_THREAD")
+            with pytest.raises(CleanupError, match="has become a replica"):
+                started(theirs, new, follower_urls=(old,))
+            theirs._ask(old, "STOP SLAVE")
         started(theirs, new, follower_urls=(old,)).stop()
         assert attach(theirs, old).in_force() == original
         assert (attach(theirs, new).in_force(), attach(theirs, new).has_place()) == (of_new, False)
@@ -340,10 +347,10 @@ def test_edit_during_a_run_is_neither_activated_nor_erased(theirs, name, value):
     cluster = started(theirs)
     cluster.set_quorum(2)
     sql(theirs, f"ALTER SYSTEM SET {name} = '{value}'")
-    with pytest.raises(CleanupError, match=f"would also activate an edit of {name}"):
+    with pytest.raises(CleanupError, match=f"would also activate an edit of {name}") as failure:
         cluster.stop()
     assert sql(theirs, f"SHOW {name}") != [(value,)]
-    sql(theirs, "SELECT pg_reload_conf()")
+    owner.paste(theirs, owner.steps_after("manually, run", str(failure.value)))
     wait_until(lambda: sql(theirs, f"SHOW {name}") == [(value,)], "the owner's value")
     started(theirs).stop()
     assert sql(theirs, f"SHOW {name}") == [(value,)]
@@ -413,3 +420,43 @@ def test_sessions_that_do_not_even_flush_stay_so(theirs):
     cluster.set_quorum(0)
     cluster.stop()
     assert cluster.load_url == url
+
+
+@pytest.mark.engines("postgres", "kv")
+def test_suggested_repair_keeps_what_the_owner_has_set_since(theirs):
+    kill_at(theirs, 2)
+    theirs.set_quorum(0)
+    owner.paste(theirs, owner.steps_after("manually, run", attach(theirs).leftover().text))
+    assert (attach(theirs).quorum().k, attach(theirs).leftover()) == (0, None)
+    theirs.set_quorum(1)
+
+
+@on_postgres
+def test_copy_that_is_made_during_a_run_is_named(theirs):
+    told = []
+    cluster = started(theirs, say=told.append)
+    cluster.set_quorum(2)
+    copy = {"replication": "true", "application_name": "third", "password": SECRET}
+    with closing(psycopg.connect(theirs.leader_url, **copy)):
+        cluster.stop()
+    assert "New since the run began: third." in told[-1]
+    wait_until(lambda: len(attach(theirs).receivers()) == 2, "its end")
+
+
+@on_postgres
+def test_named_standby_with_a_value_of_a_run_is_reported(theirs):
+    url = theirs.nodes[1].url
+    cluster = attach(theirs, follower_urls=(url,))
+    for value, is_reported in (("ANY 2 (a, quorumeter)", True), ("", False)):
+        theirs._ask(url, f"ALTER SYSTEM SET {NAMES} = '{value}'")
+        theirs._ask(url, "SELECT pg_reload_conf()")
+        wait_until(lambda wanted=is_reported: bool(cluster.leftover()) == wanted, "the report")
+
+
+@pytest.mark.engines("mariadb")
+def test_only_a_user_that_ignores_read_only_is_warned(theirs):
+    assert "can write to a read-only server" in attach(theirs).warning()
+    owners.admit(theirs, owners.RIGHTS["mariadb"], SECRET)
+    guest = attach(theirs, theirs.leader_url.replace("quorumeter@", "guest@"))
+    assert "read-only" not in guest.warning()
+    owners.dismiss(theirs, SECRET)

@@ -183,6 +183,7 @@ def test_what_cannot_be_restored_is_reported_with_its_command():
     nodes = FakeNodes()
     cluster = attached(LEADER, nodes.control(), delay_ms=(0.0, 100.0))
     cluster.start()
+    cluster.set_quorum(0)
     nodes.refused = {"leader", "inner-f1", "inner-f2"}
     with pytest.raises(ClusterError) as told:
         cluster.stop()
