@@ -7,6 +7,7 @@ the cleanup. A second Ctrl-C only aborts steps that may be skipped (`SignalGuard
 
 import os
 import signal
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +17,7 @@ from typing import Self
 from orchestration.errors import of_signal
 
 PARENT_POLL_S = 0.5
+RESEND_AFTER_S = 0.05
 _SIGNAL_NAMES = ("SIGINT", "SIGTERM", "SIGBREAK", "SIGHUP")
 
 
@@ -45,6 +47,7 @@ class SignalGuard:
         self._has_exited = threading.Event()
 
     def __enter__(self) -> Self:
+        self._previous_hook, sys.unraisablehook = sys.unraisablehook, self._on_unraisable
         for signum in _stop_signals():
             self._previous_handlers[signum] = signal.signal(signum, self._on_signal)
         # In a container, a parent outside the pid namespace has pid 0, and cannot be watched.
@@ -54,6 +57,7 @@ class SignalGuard:
 
     def __exit__(self, *_: object) -> None:
         self._has_exited.set()
+        sys.unraisablehook = self._previous_hook
         for signum, handler in self._previous_handlers.items():
             signal.signal(signum, handler)  # type: ignore[arg-type] # what signal.signal returned
 
@@ -87,6 +91,18 @@ class SignalGuard:
         elif signum == signal.SIGINT:
             self._is_urgent = True
         self._raise_if_due()
+
+    def _on_unraisable(self, error: "sys.UnraisableHookArgs") -> None:
+        """Python discards an exception in a finalizer, and later signals would then be ignored."""
+        if isinstance(error.exc_value, Interrupted):
+            threading.Thread(target=self._resend, daemon=True).start()
+        else:
+            self._previous_hook(error)
+
+    def _resend(self) -> None:
+        if not self._has_exited.wait(RESEND_AFTER_S):
+            self._is_raised = False
+            _signal_main_thread(signal.SIGTERM)  # it raises the first signal again
 
     def _raise_if_due(self) -> None:
         if self._first_signum is None or self._holds:

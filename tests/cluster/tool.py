@@ -74,7 +74,10 @@ class Tool:
             finally:
                 if process.poll() is None:
                     process.send_signal(signal.SIGTERM)
-                    process.communicate(timeout=30)
+                    try:
+                        process.communicate(timeout=60)
+                    finally:
+                        process.kill()
 
     def processes(self, *words: str) -> list[psutil.Process]:
         """All living processes that the command started, with these words in their command."""

@@ -135,7 +135,8 @@ def serve(
             if sys.stdout.isatty():  # a program that reads the address starts its own load
                 coordinator.clicks.put(OPENED)
             while not (ended := [task for task in tasks if task.done()]):
-                coordinator.carry_out_next()
+                with guard.held_once():  # a signal could leave a lock of the threads held
+                    coordinator.carry_out_next()
             ended[0].result()
         raise ClusterError(
             "Locust exited unexpectedly. The last lines of its log are:\n"

@@ -125,7 +125,8 @@ SET_QUORUM = """
 import os, sys
 from tests.orchestration.clusters import cluster_of
 cluster = cluster_of(sys.argv[1], url=sys.argv[2], secret=sys.argv[3])
-cluster.set_quorum(int(os.environ["QUORUMETER_K"]))
+k = int(os.environ["QUORUMETER_K"])
+cluster.apply_quorum(("", "ANY 1 (follower1, follower2)")[k] if sys.argv[1] == "postgres" else k)
 open(sys.argv[4], "a").write(os.environ["QUORUMETER_K"])
 """
 

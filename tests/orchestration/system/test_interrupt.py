@@ -115,3 +115,16 @@ def test_a_parent_outside_the_container_is_not_taken_for_one_that_has_ended(monk
                 watcher.join(5)
     except Interrupted:
         pytest.fail("the command stopped itself")
+
+
+def test_a_signal_that_arrives_in_a_finalizer_is_not_lost():
+    class Garbage:
+        def __del__(self):
+            signal.raise_signal(signal.SIGTERM)
+
+    def work():
+        Garbage()
+        holds_within(10, lambda: False)
+
+    with SignalGuard(), pytest.raises(Interrupted):
+        work()

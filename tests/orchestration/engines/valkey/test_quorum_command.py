@@ -32,12 +32,11 @@ def test_command_without_an_effect_is_noticed(primary, tmp_path):
         for k in (0, 1):
             cluster.set_quorum(k)
             primary.ask("WAIT 1 1")
-            cluster.check_quorum_unchanged()
-        (note,) = notes
-        assert "during a trial at k=0" in note
+            cluster.check_trial()
+        assert sum("during a trial at k=0" in note for note in notes) == 1
         cluster.set_quorum(1)
         with pytest.raises(ClusterError, match="No client waited"):
-            cluster.check_quorum_unchanged()
+            cluster.check_trial()
     assert calls.read_text("utf-8").split() == ["0", "1", "0"]
 
 
