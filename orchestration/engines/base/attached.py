@@ -109,6 +109,10 @@ class AttachedCluster(RestoredCluster):
         """Why the setting for k cannot be changed, as a clause; "" if it can."""
         return ""
 
+    def has_private_k0(self) -> bool:
+        """Whether commits wait for followers, and k=0 exempts only the load's sessions."""
+        return False
+
     @property
     def load_url(self) -> str:
         """The leader's address for a load that is to have the k of the last `set_quorum`."""
@@ -232,9 +236,10 @@ class AttachedCluster(RestoredCluster):
         elif not to_restore:
             return ""
         noun = self.engine.follower_noun
+        at_0 = "" if self.has_private_k0() else f"At k=0, their commits wait for no {noun}. "
         return (
-            "The run changes the write quorum for all clients of this cluster. At k=0, their "
-            f"commits wait for no {noun}. If fewer than k {plural(noun)} are connected, "
+            "The run changes the write quorum for all clients of this cluster. "
+            f"{at_0}If fewer than k {plural(noun)} are connected, "
             f"{self.engine.manual.too_few}. Afterward, the run restores {to_restore}.{method}"
         )
 

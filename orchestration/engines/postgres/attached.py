@@ -249,7 +249,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def caveats(self) -> list[str]:
         sentences = []
         planned, is_edited = self.context.planned_quorums, bool(self.setting())
-        if self._may_commit_locally() and (0 in planned or not planned):
+        if self.has_private_k0() and (0 in planned or not planned):
             sentences.append("For k=0, only the run's own sessions use synchronous_commit = local.")
         if not is_edited and not self.location.quorum_command:
             sentences.append("The run changes no setting of the server.")
@@ -398,15 +398,14 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return not self.location.quorum_command and not self.why_fixed()
 
     def is_quorum_fixed(self) -> bool:
-        return super().is_quorum_fixed() and not self._may_commit_locally()
+        return super().is_quorum_fixed() and not self.has_private_k0()
 
     def only_quorums(self) -> tuple[int, ...]:
-        if self._may_commit_locally() and self.why_fixed():
+        if self.has_private_k0() and self.why_fixed():
             return 0, self.configured_quorum()
         return ()
 
-    def _may_commit_locally(self) -> bool:
-        """Whether commits wait for standbys, and k=0 can exempt the load's sessions from that."""
+    def has_private_k0(self) -> bool:
         if not self.context.follows_load_url or self.location.quorum_command:
             return False
         state = self.replication()
