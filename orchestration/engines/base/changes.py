@@ -46,6 +46,7 @@ class RestoredCluster(BaseCluster):
 
     settings_of_k: ClassVar[int] = 1
     """How many of the first entries of `setting` are settings of the server."""
+    restore_condition: ClassVar[str] = "unless you have set k since"
     _quorum_command: QuorumCommand | None = None
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
@@ -301,6 +302,13 @@ class RestoredCluster(BaseCluster):
 
     def _announce(self, record: Record) -> None:
         self.context.say(f"If this run is killed, undo its changes with:{self.steps(record)}")
+        if not record.server:
+            keep = " Skip a setting that you have changed since." if record.original else ""
+            self.context.say(f"{self._after_failover}{keep}")
+
+    @property
+    def _after_failover(self) -> str:
+        return f"After a failover, use the address of the new {self.engine.leader_noun}."
 
     def _save(self, record: Record) -> None:
         self._save_in_journal(record)
@@ -398,7 +406,7 @@ class RestoredCluster(BaseCluster):
         if record and record.server:  # SQL, whose two parts a failover sends to different servers
             removal = self.by_hand({})
             if restoring := steps.removesuffix(removal):
-                restoring = f"-- Only on {record.server}, unless you have set k since:\n{restoring}"
+                restoring = f"-- Only on {record.server}, {self.restore_condition}:\n{restoring}"
             steps = f"{restoring}-- Only on the current {self.engine.leader_noun}:\n{removal}"
         return "\n" + textwrap.indent(steps, "  ")
 
@@ -436,6 +444,8 @@ class RestoredCluster(BaseCluster):
                 f"The settings of {record.server or 'the cluster'} may still be changed; before "
                 f"the run it had {self.describe_original(record.original)}."
             )
+        if not record.server:
+            sentences.append(self._after_failover)
         if (k := record.command_k) is None:
             sentences.append("The next sweep on this cluster retries the cleanup.")
         else:

@@ -269,13 +269,18 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
                 raise ClusterError("it says so")
 
     def _restore_delays(self, name: str, original: NodeDelays) -> None:
-        """A leader loses its changed delays when it restarts or is replaced."""
+        """A former leader keeps its delays until it restarts, but accepts no others."""
         record, delays = self.record, original.delays
         with _explained(f"the link delays were not restored (they were {original.range})"):
             now = self._delays_at(self._leader_url)
-            if record is None or now.start_id != original.start_id:
+            if record is None or name not in record.changed:
                 return
-            if record.is_ours(name, now.text) or record.is_expected(name, ANY_DELAYS):
+            if now.start_id != original.start_id:
+                self.context.say(
+                    f"Unless {name} has been restarted, it keeps the link delays of the run. If it "
+                    f"becomes the leader again, run: {original.by_hand(name)}"
+                )
+            elif record.is_ours(name, now.text) or record.is_expected(name, ANY_DELAYS):
                 self._control.set_delays(self._leader_url, delays.range_ms, delays.links)
 
     def by_hand(self, setting: Mapping[str, str]) -> str:

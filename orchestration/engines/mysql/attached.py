@@ -57,6 +57,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     """An existing deployment with semi-synchronous replication."""
 
     place = "the database quorumeter"
+    restore_condition = "unless it has become a replica, or you have set k since"
     apply_timeout_s = 15.0
     monitor_privilege: ClassVar[str]
 

@@ -176,6 +176,9 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     """An existing deployment; a run changes k there only if it can also restore it."""
 
     place = "the schema quorumeter"
+    restore_condition = (
+        "unless you have set k with ALTER SYSTEM since. The reload activates all pending edits"
+    )
     opening = SHORT_WAITS
     silence_limit_s = apply_timeout_s = SILENCE_LIMIT_S
     _has_local_commits = _awaits_reload = False
@@ -264,6 +267,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             ((user,),) = self._ask_leader("SELECT quote_ident(current_user)")
             sentences.append(
                 "The run reloads the configuration, which activates any edit that awaits a reload. "
+                f"It erases such an ALTER SYSTEM of {SETTING}. "
                 f"To let it check for such edits, run `{pending.GRANTS.format(user=user)}`."
             )
         return [sentence.rstrip() for sentence in sentences]
@@ -576,7 +580,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         if restoring.is_marked(value) and MARK not in (r.name for r in self.receivers()):
             return (
                 f"{found}. Its record is missing, so the original value is unknown. If that run "
-                "has ended, set the value that you want with ALTER SYSTEM, and reload."
+                "has ended, set or reset the value with ALTER SYSTEM, and reload."
             )
         return ""
 

@@ -260,7 +260,7 @@ def test_what_a_killed_run_has_left_is_put_back_by_the_next(monkeypatch):
 
 
 def test_a_node_that_is_permanently_lost_does_not_keep_its_cluster_from_use():
-    """Its delays were lost with it."""
+    """The next run says that it may still have the delays, and continues."""
     nodes, told = FakeNodes(), list[str]()
     control = nodes.control()
     killed = attached(LEADER, control, delay_ms=(0.0, 100.0))
@@ -271,6 +271,7 @@ def test_a_node_that_is_permanently_lost_does_not_keep_its_cluster_from_use():
     following = attached("http://inner-f2", control, say=told.append)
     following.start()
     assert nodes.quorum == 2
+    assert "http://leader/admin/delays" in told[0]
     following.stop()
     attached("http://inner-f2", control, say=told.append).start()
     assert sum("earlier run" in text for text in told) == 1
