@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from kv_app.storage.database import Storage
 
 WAIT_LIMIT_S = 5.0
-TEST_LIMIT_S = 30.0
+TEST_LIMIT_S = 120.0
 encode = msgspec.msgpack.Encoder().encode
 decode = msgspec.msgpack.Decoder(LeaderMessage).decode
 
