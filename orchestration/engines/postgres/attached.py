@@ -552,15 +552,9 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def unrecorded_change(self) -> str:
         if change := super().unrecorded_change():
             return change
-        for url in self.follower_urls:
-            with suppress(ClusterError):
-                value, _ = restoring.value_in_force(partial(self._ask, url))
-                if restoring.is_marked(value):
-                    return (
-                        f"The standby {url} has {SETTING} = {literal(value)}, which a Quorumeter "
-                        "run has set. It applies after a promotion. Set the value that you want "
-                        "there with ALTER SYSTEM, and reload."
-                    )
+        with ThreadPoolExecutor(PARALLEL_CONNECTIONS) as pool:  # several may be silent
+            if changes := [*filter(None, pool.map(self._change_on_standby, self.follower_urls))]:
+                return " ".join(changes)
         value, file = self._value()
         if not restoring.could_be_ours(value, file):
             return ""
@@ -582,6 +576,17 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
                 f"{found}. Its record is missing, so the original value is unknown. If that run "
                 "has ended, set or reset the value with ALTER SYSTEM, and reload."
             )
+        return ""
+
+    def _change_on_standby(self, url: str) -> str:
+        with suppress(ClusterError):
+            value, _ = restoring.value_in_force(partial(self._ask, url))
+            if restoring.is_marked(value):
+                return (
+                    f"The standby {url} has {SETTING} = {literal(value)}, which a Quorumeter run "
+                    "has set. It applies after a promotion. Set the value that you want there "
+                    "with ALTER SYSTEM, and reload."
+                )
         return ""
 
     def left_to_restore(self, stored: Record) -> dict[str, str]:

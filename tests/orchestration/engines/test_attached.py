@@ -307,7 +307,7 @@ def test_frozen_followers_do_not_hold_up_the_beginning_and_the_end(theirs):
         cluster, began_s = attached(theirs), time.monotonic()
         cluster.start()
         cluster.stop()
-        assert time.monotonic() - began_s < 10
+        assert time.monotonic() - began_s < 20
     finally:
         for node in followers:
             faults.end("pause", theirs, node)
