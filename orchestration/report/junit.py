@@ -90,8 +90,32 @@ def render(suite: Suite) -> bytes:
     for name, value in {**suite.properties, "label": suite.label, "settings": settings}.items():
         ET.SubElement(properties, "property", name=name, value=_clean(value))
     for case in suite.cases:
-        _append(element, case, f"quorumeter.{suite.name.partition('/')[0]}")
+        _append(element, case, _classes_of(suite.name))
     ET.SubElement(element, "system-out").text = _clean(suite.sentence)
+    return _serialize(root)
+
+
+def with_cleanup_error(rendered: bytes, message: str) -> bytes:
+    """Add a failed case to a rendered suite. Any type of run can fail to restore a cluster."""
+    root = ET.fromstring(rendered)  # noqa: S314 - the result of `render`
+    (suite,) = root
+    output = suite[-1]
+    suite.remove(output)  # the schemas require it after the cases
+    cause = message.partition("\n")[0]
+    case = Case("cleanup", "restores the cluster", 0.0, "failure", "failed", cause, message)
+    _append(suite, case, _classes_of(suite.attrib["name"]))
+    suite.append(output)
+    for element in (root, suite):
+        for total in ("tests", "failures"):
+            element.set(total, str(int(element.attrib[total]) + 1))
+    return _serialize(root)
+
+
+def _classes_of(suite_name: str) -> str:
+    return f"quorumeter.{suite_name.partition('/')[0]}"
+
+
+def _serialize(root: ET.Element) -> bytes:
     ET.indent(root)
     text: bytes = ET.tostring(root, encoding="utf-8", xml_declaration=True)
     return text + b"\n"

@@ -51,7 +51,7 @@ def report_run(
     problem = f"{reason} {outcome.message}".strip()
     if output.prints_report:
         is_quiet = output.is_quiet or bool(problem)  # the problem names the report
-        print_results(report.summary, report.document, page, replace(output, is_quiet=is_quiet))
+        print_results(report.results, report.document, page, replace(output, is_quiet=is_quiet))
     if root is not None:
         for refusal in publish(root, folder):
             print_note(refusal)

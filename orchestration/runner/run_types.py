@@ -7,11 +7,13 @@ their ``manifest.json``.
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass, replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from orchestration.errors import UsageError
+from orchestration.report import junit
 from orchestration.report.document import Caution, Judgement
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages
@@ -46,6 +48,14 @@ class Report(Generic[Summary]):
 
     summary: Summary
     document: Document
+    cleanup_error: str = ""
+
+    @property
+    def results(self) -> object:
+        """What ``--json`` prints."""
+        if not self.cleanup_error:
+            return self.summary
+        return json.loads(folder.to_json(self.summary)) | {"cleanup_error": self.cleanup_error}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,21 +95,31 @@ class RunType(Generic[Records, Summary]):
         summary = self.summarise(records)
         document = self.document(records, summary)
         manifest = read_manifest(run_dir)
-        if cleanup_error := manifest.get("cleanup_error"):
-            document = _with_cleanup_error(document, str(cleanup_error))
+        files = self.files(records, summary)
+        if cleanup_error := str(manifest.get("cleanup_error") or ""):
+            document = _with_cleanup_error(document, cleanup_error)
+            files = _files_with_cleanup_error(files, Report(summary, document, cleanup_error))
         document = replace(
             document,
             label=str(manifest.get("label") or ""),
             index_url=url_of_index(run_dir, document.name),
         )
-        files = self.files(records, summary) | pages(document)
+        files |= pages(document)
         for name, content in files.items():
             with suggesting("Copy the run to a folder that you can write to, and report it there."):
                 replace_file(run_dir / name, content)
         for stale in run_dir.glob(self.may_be_stale) if self.may_be_stale else ():
             if stale.name not in files:
                 stale.unlink()
-        return Report(summary, document)
+        return Report(summary, document, cleanup_error)
+
+
+def _files_with_cleanup_error(files: dict[str, bytes], report: Report[Any]) -> dict[str, bytes]:
+    results = files.keys() & {"summary.json", "saturation.json"}
+    changed = dict.fromkeys(results, folder.to_json(report.results))
+    if "junit.xml" in files:
+        changed["junit.xml"] = junit.with_cleanup_error(files["junit.xml"], report.cleanup_error)
+    return files | changed
 
 
 def _with_cleanup_error(document: Document, message: str) -> Document:

@@ -16,9 +16,10 @@ from orchestration.commands.chaos.pilot import measure_cpu_share
 from orchestration.commands.chaos.plan import CLIENTS
 from orchestration.commands.chaos.results import HISTORIES, Round
 from orchestration.engines.base import faults, journal
+from orchestration.engines.base.record import repeating
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import OWN_RULE
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.polling import wait_until, with_retries
 from orchestration.engines.lifecycle import for_failovers, open_cluster
 from orchestration.errors import ClusterError
 from orchestration.load.contract.clients import ClientsPlan
@@ -113,17 +114,35 @@ class Campaign:
         self._silenced: Node | None = None
         # The first group moves to a new leader at once, the second when the old one restarts.
         self._clients: tuple[Clients, ...] = ()
+        self._unreachable: ClusterError | None = None
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
             stack.push(_forget_stopped_nodes)
             spec = self._cluster_run.plan.cluster_to_open
             self._cluster = for_failovers(stack.enter_context(open_cluster(spec, self._context)))
+            if spec.attached:
+                stack.enter_context(repeating(self._watch_leader, at_end=lambda: None))
             self._wait_until_healthy()
             self._cluster.set_quorum(self._cluster_run.k)
             self._clients = tuple(self._start_clients(group, stack) for group in "ab")
             self._stack = stack.pop_all()
         return self
+
+    def _watch_leader(self) -> None:
+        """End all waits if a user's leader goes silent. It responds even while it is isolated."""
+        try:
+            with_retries(self._cluster.check)
+        except ClusterError as problem:
+            self._unreachable = ClusterError(
+                f"The run cannot continue because the leader is unreachable. {problem}"
+            )
+            for clients in self._clients:
+                clients.abort(self._unreachable)
+
+    def _check_reachable(self) -> None:
+        if self._unreachable:
+            raise self._unreachable
 
     def set_rate(self, rate_per_s: float) -> None:
         """Replace the clients before the first fault; their operations so far do not count."""
@@ -315,6 +334,7 @@ class Campaign:
 
     def heal(self) -> None:
         """Repair the cluster after an interrupted `inject`, so that its writes can be checked."""
+        self._check_reachable()
         self._reconnect()
         if self._current_fault is None:
             self._wait_until_healthy()
@@ -368,6 +388,7 @@ class Campaign:
                 with self._cluster_run.guard.held():
                     promotion = self._cluster.promote(rule)
             except ClusterError:
+                self._check_reachable()
                 if self._cluster.leader_url != old or time.monotonic() > deadline_s:
                     raise
                 if may_refuse and rule == "quorum":
@@ -387,7 +408,10 @@ class Campaign:
             hint = f"check them with `quorumeter status --attach {url}`"
         leader = self._cluster_run.plan.engine.leader_noun
         problem = f"some nodes are not replicating from the {leader} ({hint})"
-        wait_until(self._cluster.is_whole, problem, HEALTHY_LIMIT_S)
+        wait_until(
+            lambda: bool(self._unreachable) or self._cluster.is_whole(), problem, HEALTHY_LIMIT_S
+        )
+        self._check_reachable()
         journal.record_nodes(self._cluster_run.plan.engine.name, self._cluster.nodes)
 
     def _clients_plan(self, group: str) -> ClientsPlan:

@@ -29,6 +29,7 @@ class Clients:
         self.history = Path(plan.history)
         self._log_path = log_path
         self._request_id = 0
+        self._abort_error: ClusterError | None = None
         self._process = processes.spawn(command, environment, log_path, has_pipes=True)
         self._channel: Channel[tuple[int, Any]] = Channel.to_child(
             self._process, tuple[int, Any], MAX_REPLY_BYTES
@@ -52,6 +53,11 @@ class Clients:
         self._request("end")
         self._process.wait()
 
+    def abort(self, error: ClusterError) -> None:
+        """Let the current request and all later ones raise this error. Any thread can call it."""
+        self._abort_error = error
+        self._process.kill()
+
     def kill(self) -> None:
         self._process.kill()
         self._process.wait()
@@ -72,7 +78,7 @@ class Clients:
                     if request_id == self._request_id:
                         return reply
         except ChannelClosedError as error:
-            raise ClusterError(
+            raise self._abort_error or ClusterError(
                 f"The client process did not respond to the command {command[0]!r}. Its log ends "
                 f"with:\n{processes.tail(self._log_path)}"
             ) from error

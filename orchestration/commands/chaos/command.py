@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -236,7 +237,8 @@ def _run_and_report(run: ActiveRun, plan: ChaosPlan, output: OutputOptions) -> i
         with guard.held():
             why_no_report = "" if read(run.folder.path).parts else "no fault was completed"
             exit_code = run.conclude(outcome, output, why_no_report=why_no_report)
-            _print_leader(plan)
+            if not run.cleanup_error:
+                _print_leader(plan)
             return exit_code
 
 
@@ -300,11 +302,20 @@ def _run_on_cluster(
     final_state: FinalState | None = None
     histories: Sequence[str] = ()
     is_complete = False
+
+    def check_writes() -> None:
+        nonlocal final_state
+        with cluster_run.guard.held_once():
+            progress.show(f"k={cluster_run.k}: checking for lost writes")
+            campaign.heal()
+            final_state = campaign.finish()
+            run.record(engine_version=final_state.version)
+
     try:
         progress.show(f"k={cluster_run.k}: starting the cluster")
         with Campaign(cluster_run) as campaign:
             _run_pilot(campaign, cluster_run.plan, run, progress)
-            histories = campaign.histories
+            histories, rounds = campaign.histories, campaign.rounds
             try:
                 for planned in planned_faults:
                     progress.show(f"k={cluster_run.k}: {fault_name(planned.fault, engine)}")
@@ -314,14 +325,13 @@ def _run_on_cluster(
                 progress.say(
                     "Stopping after a final check for lost writes. Press Ctrl-C again to skip it."
                 )
+                check_writes()
                 raise
-            finally:
-                rounds = campaign.rounds
-                with cluster_run.guard.held_once():
-                    progress.show(f"k={cluster_run.k}: checking for lost writes")
-                    campaign.heal()
-                    final_state = campaign.finish()
-                    run.record(engine_version=final_state.version)
+            except Exception:
+                with suppress(ClusterError):  # the first error has the cause
+                    check_writes()
+                raise
+            check_writes()
         is_complete = True
     finally:
         with cluster_run.guard.held():

@@ -217,6 +217,8 @@ def finish_later(probe: Probe, run: DrillRun | None, drop_limit_s: float = OPEN_
             "address now leads to another database, remove it from the original one with "
             f"`{probe.by_hand}`."
         )
+    if run is not None and (ended := ActiveRun.load(run.folder)).manifest.pop("cleanup_error", ""):
+        ended.record()
 
 
 def update_index(run: DrillRun) -> None:

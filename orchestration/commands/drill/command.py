@@ -104,15 +104,18 @@ def drill(
             outcome = replace(outcome, exit_code=None)  # a loss outranks a failed trigger
         try:
             with guard.held():
-                exit_code = run.conclude(outcome, output)
+                if journal.recorded_table(plan.table):
+                    run.cleanup_error = (
+                        f"The drill could not remove {probe.place}. Unless you will finish the "
+                        f"drill with --resume, run:\n  {probe.by_hand}"
+                    )
+                    run.record(cleanup_error=run.cleanup_error)
+                return run.conclude(outcome, output)
         except OSError as problem:
             raise RunFolderError(
                 f"{outcome.message} The report cannot be written: {problem.strerror}. To try "
                 f"again, run `quorumeter drill --resume {quote(str(run.folder.path))}`.".lstrip()
             ) from problem
-        if not exit_code and journal.recorded_table(plan.table):
-            return ExitCode.UNKNOWN
-        return exit_code
 
 
 def resume(

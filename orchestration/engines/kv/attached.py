@@ -6,7 +6,7 @@ from functools import cached_property, partial
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.polling import RETRY_S, wait_until
 from orchestration.engines.interface.replica_check import Parity, compare_contents
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
@@ -37,6 +37,7 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
     """
 
     place = "the keys of the run"
+    promote_timeout_s = RETRY_S
 
     def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
         super().__init__(spec, context, control)

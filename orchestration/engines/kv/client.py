@@ -210,7 +210,13 @@ class NodeClient:
         return self._call("GET", url, "/admin/status", timeout_s=timeout_s)
 
     def promote(
-        self, url: str, *, write_quorum: int | None, force: bool, members: Collection[str] = ()
+        self,
+        url: str,
+        *,
+        write_quorum: int | None,
+        force: bool,
+        members: Collection[str] = (),
+        timeout_s: float = PROMOTE_TIMEOUT_S,
     ) -> dict[str, Any]:
         """Make a node the leader of a new epoch, and return its response.
 
@@ -219,6 +225,7 @@ class NodeClient:
             write_quorum: the new k; None keeps the most recently set k.
             force: whether it becomes the leader even if it can reach too few nodes.
             members: the only nodes that it contacts; empty means all.
+            timeout_s: how long to wait for its response.
 
         Raises:
             OutcomeUnknownError: The node may still become the leader.
@@ -228,7 +235,7 @@ class NodeClient:
         body: dict[str, object] = {"force": force, "write_quorum": write_quorum}
         if members:  # nodes of the first version refuse a body with this unknown field
             body["members"] = [*members]
-        return self._call("POST", url, "/admin/promote", json=body, timeout_s=PROMOTE_TIMEOUT_S)
+        return self._call("POST", url, "/admin/promote", json=body, timeout_s=timeout_s)
 
     def isolate(self, url: str, *, is_on: bool) -> None:
         """Partition a node from all others, or reconnect it."""

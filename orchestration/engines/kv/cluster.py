@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from orchestration.analysis.links import Link, range_of
 from orchestration.engines.base.cluster import BaseCluster
@@ -25,7 +25,13 @@ from orchestration.engines.interface.status import (
     Written,
 )
 from orchestration.engines.kv import FORCED, KV
-from orchestration.engines.kv.client import LOOK_TIMEOUT_S, Delays, NodeClient, newest_leader
+from orchestration.engines.kv.client import (
+    LOOK_TIMEOUT_S,
+    PROMOTE_TIMEOUT_S,
+    Delays,
+    NodeClient,
+    newest_leader,
+)
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.links import LinkSettings
 from orchestration.engines.kv.monitor import Monitor
@@ -55,6 +61,8 @@ _RISKS = {
 
 class KvCluster(BaseCluster):
     """Control calls for local and attached clusters of the built-in store."""
+
+    promote_timeout_s: ClassVar[float] = PROMOTE_TIMEOUT_S
 
     def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
         super().__init__(KV, spec, context)
@@ -194,7 +202,11 @@ class KvCluster(BaseCluster):
         by_itself = [most] if rule == "most-received" else []
         is_forced = rule == FORCED or self._control.status(chosen).get("floor") == 0
         self._control.promote(
-            chosen, write_quorum=None, force=is_forced or rule != "quorum", members=by_itself
+            chosen,
+            write_quorum=None,
+            force=is_forced or rule != "quorum",
+            members=by_itself,
+            timeout_s=self.promote_timeout_s,
         )
         self.lead(chosen)
         return Promotion(chosen, is_forced=is_forced)

@@ -128,12 +128,6 @@ WHERE usename = session_user AND application_name = current_setting('application
   SELECT pid FROM pg_locks WHERE relation = to_regclass('quorumeter.kv')
     AND mode = 'RowExclusiveLock' AND pid <> pg_backend_pid())
 """
-# As above, for the owner's session, which has another name.
-END_WRITES_BY_HAND = (
-    "SELECT pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE "
-    "relation = to_regclass('quorumeter.kv') AND datname = current_database() AND "
-    "wait_event = 'SyncRep'"
-)
 COPIES = (
     f"A backup or a standby that is copied during the run keeps the run's {SETTING} in its "
     "postgresql.auto.conf, and the run cannot restore that."
@@ -601,11 +595,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             statements.append(restoring.statement_to_restore(setting))
         if setting:
             statements.append("SELECT pg_reload_conf()")
-        drop = f"DROP TABLE IF EXISTS {TABLE}; DROP SCHEMA IF EXISTS quorumeter"
-        statements += [
-            END_WRITES_BY_HAND,
-            f"BEGIN; SET LOCAL synchronous_commit = local; {drop}; COMMIT",
-        ]
+        statements += restoring.statements_to_drop(TABLE, "DROP SCHEMA IF EXISTS quorumeter")
         return "\n".join(f"{statement};" for statement in statements)
 
     # --- reading the server ---------------------------------------------------------------------

@@ -37,6 +37,7 @@ from orchestration.engines.postgres.address import (
     with_environment,
 )
 from orchestration.engines.postgres.managers import untested_manager
+from orchestration.engines.postgres.restoring import statements_to_drop
 from orchestration.engines.postgres.revealed import reveal
 from orchestration.load.contract.postgres import APPLICATION, GOING_AWAY, is_canceled_wait
 
@@ -258,7 +259,7 @@ class PostgresProbe(Probe):
     def __init__(self, url: str, secret: str, table: str) -> None:
         super().__init__(url, secret, table)
         self.place = f"the table {table} in database {conninfo_to_dict(url).get('dbname')}"
-        self.by_hand = f"DROP TABLE IF EXISTS {table}"
+        self.by_hand = "; ".join(statements_to_drop(table)) + ";"
         self._asked_s = defaultdict[str, deque[float]](partial(deque, maxlen=_MAX_UNANSWERED))
         # The session tests for itself whether a server is read-only. libpq would trust what a
         # pooler remembers from before the failover.

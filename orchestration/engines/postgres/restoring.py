@@ -1,4 +1,4 @@
-"""Restores the owner's ``synchronous_standby_names`` on one server."""
+"""Restores the owner's ``synchronous_standby_names``, and words a manual cleanup."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -78,6 +78,20 @@ def statement_to_restore(original: Mapping[str, str]) -> str:
     if _was_in_auto_file(original):
         return f"ALTER SYSTEM SET {STANDBY_NAMES} = {literal(original[STANDBY_NAMES])}"
     return f"ALTER SYSTEM RESET {STANDBY_NAMES}"
+
+
+def statements_to_drop(table: str, *further_drops: str) -> list[str]:
+    """Return statements that remove our table even while commits wait for a standby.
+
+    Such a commit outlives its client, and keeps the table locked.
+    """
+    end_writes = (
+        "SELECT pg_terminate_backend(pid) FROM pg_locks "  # noqa: S608 - our own name
+        f"JOIN pg_stat_activity USING (pid) WHERE relation = to_regclass('{table}') AND "
+        "datname = current_database() AND wait_event = 'SyncRep'"
+    )
+    drops = "; ".join([f"DROP TABLE IF EXISTS {table}", *further_drops])
+    return [end_writes, f"BEGIN; SET LOCAL synchronous_commit = local; {drops}; COMMIT"]
 
 
 def _was_in_auto_file(original: Mapping[str, str]) -> bool:

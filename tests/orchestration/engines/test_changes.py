@@ -10,12 +10,15 @@ import signal
 import subprocess
 import sys
 from contextlib import ExitStack, closing
+from xml.etree import ElementTree as ET
 
 import psycopg
 import pytest
 
+from orchestration.commands.drill.command import new_table_name
 from orchestration.engines.base import faults, journal, record
 from orchestration.engines.postgres import pending
+from orchestration.engines.postgres.probe import PostgresProbe
 from orchestration.errors import CleanupError, ClusterError, InUseError
 from tests.campaigns.interruptions import owner
 from tests.campaigns.interruptions.owner import SECRET, snapshot
@@ -270,17 +273,26 @@ def test_run_in_another_database_names_the_record(theirs):
 
 
 @on_postgres
-def test_printed_statements_work_while_commits_wait_for_frozen_standbys(theirs):
-    printed = kill_at(theirs, 2)
+@pytest.mark.parametrize("command", ["sweep", "drill"])
+def test_printed_statements_work_while_commits_wait_for_frozen_standbys(theirs, command):
+    if command == "sweep":
+        steps = owner.steps_after("If this run is killed", kill_at(theirs, 2))
+        insert = b"INSERT INTO quorumeter.kv VALUES ('a', 'b')"
+    else:
+        probe = PostgresProbe(theirs.leader_url, SECRET, new_table_name())
+        with closing(probe.connect(for_writes=True)) as session:
+            session.create()
+        steps = [probe.by_hand]
+        insert = f"INSERT INTO {probe.table} VALUES (1)".encode()  # noqa: S608 - our own name
     with ExitStack() as stack:
         for node in theirs.nodes[1:]:
             faults.begin("pause", theirs, node)
             stack.callback(faults.end, "pause", theirs, node)
         writer = stack.enter_context(closing(psycopg.connect(theirs.leader_url, password=SECRET)))
-        writer.pgconn.send_query(b"INSERT INTO quorumeter.kv VALUES ('a', 'b')")
+        writer.pgconn.send_query(insert)
         waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
         wait_until(lambda: sql(theirs, waiting), "a blocked commit")
-        owner.paste(theirs, owner.steps_after("If this run is killed", printed))
+        owner.paste(theirs, steps)
 
 
 @on_postgres
@@ -370,7 +382,32 @@ def test_failed_cleanup_is_the_headline_and_the_exit_code(theirs, tmp_path):
     owner.paste(theirs, owner.steps_after("manually, run", done.stderr))
     assert done.returncode == 2
     assert done.stdout.lstrip().startswith("The cleanup failed")
-    assert "# The cleanup failed" in (run_folder(tmp_path / "out") / "report.md").read_text("utf-8")
+    folder = run_folder(tmp_path / "out")
+    assert "# The cleanup failed" in (folder / "report.md").read_text("utf-8")
+    assert "DROP TABLE" in json.loads((folder / "summary.json").read_bytes())["cleanup_error"]
+    suites = ET.parse(folder / "junit.xml").getroot()  # noqa: S314 - our own file
+    assert "DROP TABLE" in suites.find(".//testcase[@name='restores the cluster']/failure").text
+    assert suites.get("failures") == str(len(suites.findall(".//failure")))
+
+
+@on_postgres
+def test_table_that_a_drill_leaves_is_its_headline_until_it_is_removed(theirs, tmp_path):
+    def close_at_the_last_drop(statement, forward, close):
+        (close if statement[0] == "DROP TABLE IF" and statement[1] > 1 else forward)()
+
+    tool, out = Tool(tmp_path), tmp_path / "out"
+    with closing(Proxy()) as proxy:
+        proxy.reset(close_at_the_last_drop)
+        url = proxy.url_for(theirs.leader_url)
+        options = ("--yes", "--duration=1", "--expect=no-failover", "--out", out, "--json")
+        done = tool.run("drill", url, *options, QUORUMETER_PASSWORD=SECRET)
+        report = run_folder(out) / "report.md"
+        assert "# The cleanup failed" in report.read_text("utf-8")
+        assert (done.returncode, "cleanup_error" in json.loads(done.stdout)) == (2, True)
+        proxy.reset()
+        done = tool.run("drill", "--resume", run_folder(out), QUORUMETER_PASSWORD=SECRET)
+    assert done.returncode == 0, done.stderr
+    assert "cleanup failed" not in report.read_text("utf-8")
 
 
 @on_postgres
