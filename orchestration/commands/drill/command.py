@@ -95,11 +95,10 @@ def drill(
         with ExitStack() as stack:
             with guard.held_once():
                 _create_table(probe)
-                stack.callback(_finish, probe, None, guard)
+                stack.callback(_remove, probe, guard)  # until `_execute` takes that over
             run = _create_run(plan, probe, server, out, label)
             cleanup.register(plan, probe, run.folder.path)
-            stack.pop_all()
-        outcome = _execute(run, probe, reader, console, guard)
+            outcome = _execute(run, probe, reader, console, guard, take_over=stack.pop_all)
         if outcome.exit_code == ExitCode.UNKNOWN:
             outcome = replace(outcome, exit_code=None)  # a loss outranks a failed trigger
         try:
@@ -317,7 +316,13 @@ def _create_run(
 
 
 def _execute(
-    run: ActiveRun, probe: Probe, reader: Probe | None, console: Console, guard: SignalGuard
+    run: ActiveRun,
+    probe: Probe,
+    reader: Probe | None,
+    console: Console,
+    guard: SignalGuard,
+    *,
+    take_over: Callable[[], object],
 ) -> RunOutcome:
     folder, has_folder = run.folder.path, True
 
@@ -332,9 +337,11 @@ def _execute(
                 "some space, or choose another folder with --out."
             ) from problem
         finally:
-            if has_folder := folder.exists():
-                console.print("Checking for lost writes, and removing the table.")
-                _finish(probe, stored, guard)
+            with _ending(probe, guard):
+                take_over()
+                if has_folder := folder.exists():
+                    console.print("Checking for lost writes, and removing the table.")
+                    cleanup.retrying(lambda: cleanup.finish(probe, stored))
 
     outcome = run.execute(measure, held=guard.held)
     if not has_folder:
@@ -381,14 +388,17 @@ def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None
     monitor.wait_until_up()
 
 
-def _finish(probe: Probe, run: DrillRun | None, guard: SignalGuard) -> None:
-    """Check and remove the table. A first stop signal is ignored, since the drill is ending."""
+def _remove(probe: Probe, guard: SignalGuard) -> None:
+    with _ending(probe, guard):
+        cleanup.retrying(lambda: cleanup.remove(probe))
+
+
+@contextmanager
+def _ending(probe: Probe, guard: SignalGuard) -> Iterator[None]:
+    """For the last steps. A first stop signal is ignored, and a failure is printed."""
     with suppress(Interrupted), guard.held_once():
         try:
-            if run is None:
-                cleanup.retrying(lambda: cleanup.remove(probe))
-            else:
-                cleanup.retrying(lambda: cleanup.finish(probe, run))
+            yield
         except (ProbeError, OSError) as problem:
             reason = mask_passwords(problem, probe.secret)
             print_problem(f"The drill could not be finished: {reason}.")

@@ -5,6 +5,7 @@ import re
 import tempfile
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -122,13 +123,16 @@ class ServerQuorumCommand(QuorumCommand):
         Raises:
             ClusterError: The command failed, hung or had no effect.
         """
+        self._set(k, lambda: with_retries(lambda: self._has_settled_unless_down(k)))
+
+    def _set(self, k: int, has_settled: Callable[[], bool]) -> None:
         # After a failed command, the manager may still be about to apply another k.
         if k == self._requested == self._shown():
             return
         self._requested = _UNKNOWN
         output = self._run(k)
         deadline_s = time.monotonic() + EFFECT_TIMEOUT_S
-        while not with_retries(lambda: self._has_settled_unless_down(k)):
+        while not has_settled():
             if time.monotonic() > deadline_s:
                 raise ClusterError(
                     f"The --set-quorum command succeeded for k={k}, but that k was not in effect "
@@ -162,7 +166,8 @@ class ServerQuorumCommand(QuorumCommand):
         if self._requested != k:
             self._context.say(f"Restoring k={k} with the --set-quorum command.")
         try:
-            self.set(k)
+            # Without retries, since the run may have waited for a silent server already.
+            self._set(k, lambda: self._has_settled_unless_down(k))
         except ClusterError as problem:
             if (shown := self._shown()) != k:
                 now = "cannot report its k" if shown is None else f"shows k={shown}"

@@ -6,6 +6,7 @@ transaction to the primary, and the next transaction perhaps to a new one.
 
 import random
 import re
+import socket
 import ssl
 from collections.abc import Collection
 from contextlib import suppress
@@ -70,6 +71,7 @@ class MysqlSession:
         self._table, self._is_writer = table, for_writes
         self.avoids_read_only = for_writes and not accepts_read_only
         self._connector, self._database = connector, database
+        self._is_waiting = False
         timeouts = {"connect_timeout": timeout_s, "read_timeout": timeout_s}
         try:
             self._client = connector.connect(database=database, **timeouts)
@@ -143,6 +145,8 @@ class MysqlSession:
 
     def close(self) -> None:
         with suppress(Exception):  # PyMySQL raises an error if it is already closed
+            if self._is_waiting:  # PyMySQL would wait for the thread that is reading
+                self._client._sock.shutdown(socket.SHUT_RDWR)  # type: ignore[attr-defined]  # noqa: SLF001
             self._client.close()
 
     def _show_if_permitted(self, *spellings: str) -> tuple[Any, ...]:
@@ -175,6 +179,7 @@ class MysqlSession:
         A commit can fail after it was logged, for example while it waits for a replica. It can also
         succeed without a replica and without a warning; an application would rely on that, too.
         """
+        self._is_waiting = True
         try:
             with self._client.cursor() as cursor:
                 cursor.execute(statement)
@@ -186,6 +191,8 @@ class MysqlSession:
             raise ProbeError(
                 _symptom_of(error), message_of(error), is_definite=is_definite
             ) from error
+        finally:
+            self._is_waiting = False
 
 
 def _symptom_of(error: Exception) -> Symptom:
