@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from orchestration.engines.base.changes import RestoredCluster
@@ -33,8 +34,8 @@ from orchestration.engines.interface.status import (
     Positions,
     Quorum,
 )
-from orchestration.errors import ClusterError, UsageError, bad_value
-from orchestration.text import count, plural
+from orchestration.errors import CleanupError, ClusterError, UsageError, bad_value
+from orchestration.text import count, plural, series
 
 
 class Replica(NamedTuple):
@@ -64,6 +65,7 @@ class AttachedCluster(RestoredCluster):
         super().__init__(engine, spec, context)
         self._last_status: ClusterStatus | None = None
         self._counted: list[str] | None = None
+        self._followers_at_start = 0
 
     # --- what an engine defines ------------------------------------------------------------------
 
@@ -100,6 +102,10 @@ class AttachedCluster(RestoredCluster):
         Raises:
             ClusterError: Something is missing; the message says what to do.
         """
+
+    def promoted_with_place(self) -> list[str]:
+        """The other servers that the user has named, if they accept writes and have the place."""
+        return []
 
     def only_quorums(self) -> tuple[int, ...]:
         """The values of k that the run can have here; empty if it can have all."""
@@ -249,7 +255,8 @@ class AttachedCluster(RestoredCluster):
         Raises:
             ClusterError: The deployment cannot be measured, or the place exists already.
         """
-        self.quorum()  # first, because not even a cleanup may write to a follower
+        # First, because not even a cleanup may write to a follower.
+        self._followers_at_start = self.quorum().followers
         with self.taking_over():
             self._prepare()
         self.begin()
@@ -277,8 +284,28 @@ class AttachedCluster(RestoredCluster):
             )
 
     def stop(self) -> None:
+        has_written = self.record is not None
         super().stop()
+        if has_written and self._has_lost_follower():
+            self._report_copies()
         self._counted = None
+
+    def _has_lost_follower(self) -> bool:
+        with suppress(ClusterError):
+            return self.quorum().followers < self._followers_at_start
+        return True
+
+    def _report_copies(self) -> None:
+        """The removal does not reach a follower that was promoted while the leader kept running."""
+        if promoted := self.promoted_with_place():
+            raise CleanupError(
+                f"{series(promoted)} was promoted during the run, and still has {self.place}. To "
+                f"clean up manually, run:{self.steps()}"
+            )
+        self.context.say(
+            f"A {self.engine.follower_noun} is no longer connected to {self.leader_url}. If it has "
+            f"been promoted, it may keep {self.place}. In that case, run there:{self.steps()}"
+        )
 
     def set_quorum(self, k: int) -> None:
         """Refuse a k that the deployment cannot have, and run the user's command, if any."""

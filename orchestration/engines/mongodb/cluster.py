@@ -10,7 +10,7 @@ import secrets
 import sys
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlencode, urlsplit
 
@@ -102,7 +102,14 @@ class MongoServers(ConnectedCluster["MongoClient[Any]"]):
             }
 
     def make_place(self) -> None:
-        self._ask(self.leader_url, {"create": COLLECTION, **ALONE}, DATABASE)
+        create = partial(self._ask, self.leader_url, {"create": COLLECTION, **ALONE}, DATABASE)
+        try:
+            create()
+        except ClusterError:
+            # The server may still be executing it, and could finish only after the cleanup.
+            with suppress(ClusterError):
+                create()
+            raise
 
     def _status(self, url: str) -> dict[str, Any]:
         return self._ask(url, {"replSetGetStatus": 1})

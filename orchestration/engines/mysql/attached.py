@@ -354,7 +354,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def by_hand(self, setting: Mapping[str, str]) -> str:
         statements = [
             *_statements_to_restore(setting).values(),
-            "DROP DATABASE IF EXISTS quorumeter",
+            "-- Like any commit, this can wait for a replica.\nDROP DATABASE IF EXISTS quorumeter",
         ]
         return "\n".join(f"{statement};" for statement in statements)
 

@@ -49,6 +49,9 @@ if TYPE_CHECKING:
 
 
 ROLE = "SELECT pg_is_in_recovery(), extract(epoch FROM pg_postmaster_start_time())"
+IS_PRIMARY_WITH_SCHEMA = (
+    "SELECT NOT pg_is_in_recovery() AND to_regnamespace('quorumeter') IS NOT NULL"
+)
 PARALLEL_CONNECTIONS = 16
 # SQL conditions under which a server cannot be measured, each with the reason and what to do.
 # NOT_READABLE also applies if the server is only read.
@@ -506,6 +509,17 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
                 return
         with suppress(ClusterError):  # k can be restored on a standby too
             self.leader_url = self._find_primary(urls)
+
+    def promoted_with_place(self) -> list[str]:
+        def is_promoted(url: str) -> bool:
+            with suppress(ClusterError):
+                return bool(self._ask(url, IS_PRIMARY_WITH_SCHEMA)[0][0])
+            return False
+
+        urls = self._known_urls()
+        with ThreadPoolExecutor(PARALLEL_CONNECTIONS) as pool:  # several may be silent
+            answers = zip(urls, pool.map(is_promoted, urls), strict=True)
+            return [url for url, is_one in answers if is_one]
 
     def _known_urls(self) -> list[str]:
         """A record's address is never used, because that server would receive the password."""

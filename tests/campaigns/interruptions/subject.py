@@ -172,7 +172,7 @@ class Subject:
             is_impatient = interrupted_s and time.monotonic() > interrupted_s[0] + SETTLE_S
             return process.poll() is not None or bool(is_impatient)
 
-        holds_within(RUN_LIMIT_S, lambda: is_over() or "Ctrl-C" in log.read_text("utf-8"))
+        holds_within(RUN_LIMIT_S, lambda: is_over() or "\nhttp" in log.read_text("utf-8"))
         if not is_over():
             with suppress(httpx.HTTPError), Web(log.read_text("utf-8")) as web:
                 rate = web.shown()["choices"]["load"][1]

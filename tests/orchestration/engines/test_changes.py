@@ -497,3 +497,24 @@ def test_only_a_user_that_ignores_read_only_is_warned(theirs):
     guest = attach(theirs, theirs.leader_url.replace("quorumeter@", "guest@"))
     assert "read-only" not in guest.warning()
     owners.dismiss(theirs, SECRET)
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+def test_standby_that_was_promoted_beside_the_primary_is_reported(
+    is_named, require_server, tmp_path
+):
+    require_server("postgres")
+    with owner.owned_cluster("postgres", tmp_path) as theirs:
+        url, standby, said = theirs.leader_url, next(iter(theirs.follower_urls)), []
+        if is_named:
+            url = url.replace("/postgres", f",{standby.partition('@')[2]}")
+        cluster = started(theirs, url, say=said.append)
+        wait_until(lambda: theirs.has_table(standby), "the standby's copy")
+        theirs._ask(standby, "SELECT pg_promote()")
+        wait_until(lambda: cluster.quorum().followers == 1, "the end of its replication")
+        if is_named:
+            with pytest.raises(CleanupError, match="was promoted during the run"):
+                cluster.stop()
+        else:
+            cluster.stop()
+            assert "If it has been promoted, it may keep the schema" in said[-1]
