@@ -53,6 +53,7 @@ PURE_MODULES = (
     "kv_app/settings.py",
     "orchestration/analysis/*.py",
     "orchestration/commands/estimate/results.py",
+    "orchestration/commands/rehearsal/search.py",
     "orchestration/findings/foreseen.py",
     "orchestration/findings/threshold_results.py",
     "orchestration/histories/edn.py",
@@ -402,7 +403,7 @@ def journeys(session: nox.Session) -> None:
 
 @nox.session
 def rehearsals(session: nox.Session) -> None:
-    """Rehearse good and bad pools through all faults on each SQL engine (about 10 minutes)."""
+    """Rehearse good and bad pools through all faults on each SQL engine (about 17 minutes)."""
     install(session, "dev")
     install_servers(session)
     run(session, "pytest", "--fail-on-skip", "tests/rehearsals", *session.posargs)

@@ -24,8 +24,8 @@ class ExitCode(IntEnum):
 
 MEANINGS: Final[Mapping[ExitCode, str]] = {
     ExitCode.OK: "Success.",
-    ExitCode.VIOLATED: "Acknowledged writes were lost, replicas differ, a history violates its "
-    "consistency model, or a known failure was not reproduced.",
+    ExitCode.VIOLATED: "Acknowledged writes were lost or duplicated, replicas differ, a history "
+    "violates its consistency model, or a known failure was not reproduced.",
     ExitCode.UNKNOWN: "The result is inconclusive, or the command cannot run at the moment.",
     ExitCode.USAGE: "The command line or an input file is invalid.",
     ExitCode.INTERNAL: "Quorumeter had an internal error.",

@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: pipx install "$SOURCE"
       - run: python3 -m venv .venv && .venv/bin/pip install -r requirements.txt
-      - run: quorumeter drill --engine postgres --app "$APP" -f locustfile.py --host "$APP_URL" --require "app_downtime<30s"
+      - run: quorumeter rehearse --engine postgres --app "$APP" -f locustfile.py --host "$APP_URL" --require "app_downtime<30s"
       - if: always()
         run: cat reports/latest/summary.md >> "$GITHUB_STEP_SUMMARY"
       - if: always()

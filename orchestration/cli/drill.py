@@ -4,90 +4,34 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from orchestration.cli import cluster_options, options
+from orchestration.cli import cluster_options, drill_options, options
 from orchestration.cli.command import Option, command, given_options, refuse_beside_resume
 from orchestration.cli.options import Parsed
+from orchestration.cli.rehearse import OF_REHEARSAL, run_rehearsal
 from orchestration.config import limits, rehearsal
-from orchestration.config.cluster import parse_engine
-from orchestration.config.custom_workload import CustomRequest
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
-from orchestration.config.requirements import Requirement, parse_requirements
 from orchestration.config.target import engine_at, parse_probe_address
-from orchestration.config.thresholds import TIME, QuantityUnits
 from orchestration.errors import UsageError
 from orchestration.text import series
 
 if TYPE_CHECKING:
-    from orchestration.commands.rehearsal.records import RehearsalPlan
+    from pathlib import Path
+
     from orchestration.config.cluster import ClusterRequest
-    from orchestration.engines.interface.spec import ClusterSpec
+    from orchestration.config.requirements import Requirement
 
-_EXAMPLE: Final = "downtime<30s and lost=0"
-_TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})
-_OF_READER: Final = {"stale": QuantityUnits("%", {"%": 1.0}, 100.0), "visible": _TIME}
-_OF_APPLICATION: Final = {"app_downtime": _TIME, "app_errors": QuantityUnits("", {"": 1.0})}
-_QUANTITIES: Final = {
-    "downtime": _TIME,
-    "lost": QuantityUnits("", {"": 1.0}),
-    "rpo": _TIME,
-    "rto": _TIME,
-}
 _ADDRESS: Final = Parsed("URL", parse_probe_address)
-_QUORUM: Final = cluster_options.quorum("Write quorum. Default: 1.")
-_OF_REHEARSAL: Final = (
-    options.app,
-    Option(
-        "--faults",
-        type=Parsed("LIST", rehearsal.parse_faults),
-        help="Faults to cause, separated by commas; see the list below. Default: all.",
-    ),
-    Option(
-        "--init",
-        "init_file",
-        type=options.FILE,
-        metavar="FILE",
-        help="SQL file that prepares each new database, before the application starts.",
-    ),
-    Option(
-        "--engine",
-        type=Parsed("NAME", parse_engine, choices=rehearsal.ENGINES),
-        help=f"Database: {series(rehearsal.ENGINES, 'or')}. Default: {rehearsal.ENGINES[0]}.",
-    ),
-    _QUORUM,
-    *cluster_options.layout(followers="k + 1, and at least 2", delay="0"),
-    *(
-        option
-        for option in cluster_options.cluster_group(_QUORUM)
-        if option.name in {"acks", "scenario", "settings"}
-    ),
-)
 _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "password_file")
-
-
-def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
-    quantities = _QUANTITIES | _OF_APPLICATION | _OF_READER
-    requirements = (*parse_requirements(text, name, quantities, _EXAMPLE),)
-    for requirement in requirements:
-        if requirement.comparison.startswith(">"):
-            raise UsageError(f"{name} {requirement.text!r} must be an upper bound. Use < or <=.")
-    return tuple(
-        replace(bound, quantity="downtime") if bound.quantity == "rto" else bound
-        for bound in requirements
-    )
 
 
 @command(
     examples={
         "quorumeter drill postgresql://app@db.staging.example/shop": (
             "Write until Ctrl-C, while you cause a failover."
-        ),
-        'quorumeter drill --app "npm start" -f locustfile.py -H http://127.0.0.1:3000': (
-            "Rehearse your application through five faults, on a local cluster."
         ),
     },
     groups={
@@ -130,26 +74,14 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 default="24h",
                 help="Finish after this time. Default: 24h, which is also the maximum.",
             ),
-            Option(
-                "--rate",
-                "rate_per_s",
-                type=Parsed("PER_S", limits.real(1.0, 500.0, "writes per second").parse),
-                default="50",
-                help="Writes per second. Default: 50.",
-            ),
+            drill_options.rate,
             Option(
                 "--reader",
                 "reader_url",
                 type=_ADDRESS,
                 help="Address of a replica. Measure how soon each write is visible there.",
             ),
-            Option(
-                "--require",
-                "requirements",
-                multiple=True,
-                type=Parsed("TEXT", _parse_requirements),
-                help=f"Limits on the quantities below, such as '{_EXAMPLE}'. Can be repeated.",
-            ),
+            drill_options.require("downtime<30s and lost=0"),
             Option(
                 "--resume",
                 "folder",
@@ -160,31 +92,8 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 "changed.",
             ),
         ),
-        "Application": (
-            Option(
-                "--locustfile",
-                "-f",
-                type=click.Path(path_type=Path),
-                metavar="FILE",
-                help="Run the users of this locustfile, folder or comma-separated list during the "
-                "drill, and measure the downtime of each request.",
-            ),
-            options.host,
-            Option(
-                "--users",
-                "-u",
-                type=Parsed("N", limits.USERS.parse),
-                help=f"Number of Locust users. Default: {LOCUST_USERS}.",
-            ),
-            Option(
-                "--spawn-rate",
-                "-r",
-                type=Parsed("PER_S", limits.real(0.01, 100_000.0, "users per second").parse),
-                help="Users to start per second, before the failover. Default: all at once.",
-            ),
-            options.locust_options,
-        ),
-        "Rehearsal (without URL)": _OF_REHEARSAL,
+        "Application": drill_options.OF_APPLICATION,
+        "Rehearsal (without URL)": OF_REHEARSAL,
         "Database": (
             cluster_options.password,
             Option("--yes", "is_confirmed", is_flag=True, help="Do not ask for confirmation."),
@@ -217,7 +126,7 @@ def drill(
     is_quiet: bool,
     **chosen: Any,
 ) -> int:
-    """Measure your own failover, or rehearse one locally.
+    """Measure a failover of your own database.
 
     URL is the address that your application uses, such as a load balancer, a pooler or a list of
     hosts. The command writes to one table of its own while you or --trigger cause a failover. It
@@ -228,15 +137,13 @@ def drill(
     result is inconclusive: no outage was seen, the trigger failed, --expect was not met, the
     database or the application was not seen to recover, or a requirement could not be decided.
 
-    Without URL, the command rehearses: it starts a local cluster and your application (--app), and
-    causes the faults itself. It exits with code 99 if the application does not recover from one.
+    Without URL, this is the same as `quorumeter rehearse`.
     """
     import msgspec
 
     from orchestration.commands.drill import application
     from orchestration.commands.drill import command as drill_command
     from orchestration.commands.drill.records import DrillPlan
-    from orchestration.commands.rehearsal.command import rehearse
     from orchestration.runner.output import OutputOptions
 
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
@@ -248,12 +155,9 @@ def drill(
     chosen["requirements"] = sum(chosen["requirements"], ())
     _check_mode(chosen["url"], chosen["app"])
     _check(**chosen)
-    custom = CustomRequest(
-        **{name: chosen.pop(name) for name in ("locustfile", "host", "locust_options", "init_file")}
-    )
     if chosen["url"] is None:
-        planned = _plan_rehearsal(cluster, custom, chosen)
-        return rehearse(*planned, out or DEFAULT_OUT, output, label=label, is_dry_run=is_dry_run)
+        return run_rehearsal(cluster, chosen, out, output, label=label, is_dry_run=is_dry_run)
+    custom = drill_options.take_workload(chosen)
     chosen |= {
         "times": chosen["times"] or int(bool(chosen["trigger"])),
         "settle_s": chosen["settle_s"] or 10.0,
@@ -280,48 +184,11 @@ def drill(
     )
 
 
-def _plan_rehearsal(
-    cluster: ClusterRequest, custom: CustomRequest, chosen: dict[str, Any]
-) -> tuple[RehearsalPlan, ClusterSpec]:
-    from orchestration.commands.drill.application import read_workload
-    from orchestration.commands.rehearsal.records import RehearsalPlan
-    from orchestration.config.application import listening_address
-    from orchestration.runner.custom import with_digests
-
-    if custom.locustfile is None:
-        raise UsageError("--app requires -f with a locustfile that sends it requests.")
-    k = 1 if chosen["quorum"] is None else chosen["quorum"]
-    faults = chosen["faults"] or (*rehearsal.MEANINGS,)
-    users = chosen["users"] or LOCUST_USERS
-    settle_s, timeout_s = chosen["settle_s"] or 5.0, chosen["timeout_s"] or 30.0
-    if timeout_s < settle_s:
-        raise UsageError(
-            "--timeout is shorter than --settle, so no recovery could be confirmed. Raise "
-            "--timeout, or lower --settle."
-        )
-    spec = rehearsal.choose_cluster(cluster_options.one_cluster(cluster), k, faults)
-    workload = read_workload(custom.locustfile, custom, replace(cluster, engine=spec.engine), users)
-    listening_address(workload.host)
-    plan = RehearsalPlan(
-        app=chosen["app"],
-        workload=with_digests(workload, custom.init_file),
-        k=k,
-        faults=faults,
-        users=users,
-        spawn_rate=chosen["spawn_rate"],
-        rate_per_s=chosen["rate_per_s"],
-        settle_s=settle_s,
-        timeout_s=timeout_s,
-        requirements=chosen["requirements"],
-    )
-    return plan, spec
-
-
 def _check_mode(url: str | None, app: str | None) -> None:
     """Refuse to mix the options of a drill at a URL with those of a rehearsal."""
     given = given_options()
     if url is not None:
-        if misplaced := [given[option.name] for option in _OF_REHEARSAL if option.name in given]:
+        if misplaced := [given[option.name] for option in OF_REHEARSAL if option.name in given]:
             raise UsageError(
                 f"A drill at a URL starts no cluster or application. Omit {series(misplaced)}, or "
                 "omit the URL to rehearse on a local cluster."
@@ -363,7 +230,15 @@ def _check(
             "them."
         )
     for requirement in requirements:
-        if requirement.quantity in _OF_READER and not reader_url:
+        if requirement.quantity in drill_options.READER_QUANTITIES and not reader_url:
             raise UsageError(f"--require {requirement.text!r} can be tested only with --reader.")
-        if requirement.quantity in _OF_APPLICATION and not others["locustfile"]:
+        if (
+            requirement.quantity in drill_options.APPLICATION_QUANTITIES
+            and not others["locustfile"]
+        ):
             raise UsageError(f"--require {requirement.text!r} can be tested only with -f.")
+        if url and requirement.quantity in rehearsal.WRITE_QUANTITIES:
+            raise UsageError(
+                f"--require {requirement.text!r} can be tested only by `quorumeter rehearse`, "
+                "because a drill never searches your own database."
+            )

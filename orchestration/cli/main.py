@@ -12,7 +12,7 @@ from pathlib import Path
 
 import click
 
-from orchestration.cli import cluster, drill, faults, runs, sweep
+from orchestration.cli import cluster, drill, faults, rehearse, runs, sweep
 from orchestration.cli.command import Program
 from orchestration.cli.exit_codes import run_to_exit_code
 from orchestration.config.target import refuse_passwords
@@ -31,6 +31,7 @@ Start with the built-in store, which needs no database:
 Then measure a real database:
   quorumeter engines                    See which databases are installed.
   quorumeter sweep --engine postgres    Start and measure a local cluster.
+  quorumeter rehearse --app COMMAND     Test your application in failovers.
   quorumeter drill URL                  Measure a failover of your own cluster.
 
 Run `quorumeter --help` to list all commands.
@@ -41,6 +42,7 @@ SECTIONS = {
         sweep.sweep,
         faults.chaos,
         drill.drill,
+        rehearse.rehearse,
         sweep.saturate,
         cluster.estimate,
         cluster.web,

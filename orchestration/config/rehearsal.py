@@ -21,6 +21,8 @@ MEANINGS: Final[Mapping[Fault, str]] = {
     "no-quorum": "So many standbys are frozen that fewer than k remain.",
 }
 FAILOVERS: Final[tuple[Fault, ...]] = ("crash", "read-only", "dead-host")
+# The quantities of --require that only a rehearsal measures.
+WRITE_QUANTITIES: Final = ("app_lost", "app_duplicates")
 # An agent such as Patroni would make its own decisions during a fault.
 ENGINES: Final = tuple(
     name for name, engine in registry.ENGINES.items() if engine.has_sql and not engine.agent_of

@@ -6,12 +6,13 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO, Final, cast
 from urllib.parse import quote, unquote, urlsplit
 
 import httpx
+import psutil
 
 from orchestration import shell
 from orchestration.config.application import HTTP_PORTS, listening_address
@@ -62,6 +63,17 @@ class RunningApplication:
     def exit_code(self) -> int | None:
         """None while the application runs. After a signal, it is 128 plus the signal's number."""
         return self._keeper.poll()
+
+    def commands(self) -> dict[int, str]:
+        """Return the command line of each running process by its pid, without secrets."""
+        members, commands = [], {}
+        with suppress(psutil.Error):
+            members = psutil.Process(self._keeper.pid).children(recursive=True)
+        for process in members:
+            with suppress(psutil.Error):
+                if words := process.cmdline():  # a zombie has none
+                    commands[process.pid] = mask_urls(mask(" ".join(words).strip(), self._secrets))
+        return commands
 
     def last_lines(self) -> str:
         """Return the end of an error message, with the application's last lines."""

@@ -26,7 +26,7 @@ PROSE = {"command", "did", "lacks", "on", "reads", "to"}
 # Messages refer to these by name, without their required arguments.
 MENTIONED = {
     "compare",
-    "drill --faults",
+    "rehearse --faults",
     "drill --resume",
     "estimate",
     "sweep --attach",

@@ -71,6 +71,7 @@ def names_of(structure):
         (REHEARSAL, "summary.json", rehearsal_summary.RehearsalSummary),
         (REHEARSAL, "faults[]", rehearsal_summary.FaultResult),
         (REHEARSAL, "connections", rehearsal_records.Connections),
+        (REHEARSAL, "writes[]", rehearsal_records.CheckedWrites),
         (REHEARSAL, "plan", rehearsal_records.RehearsalPlan),
         (REHEARSAL, "fault.json", rehearsal_records.FaultRecord),
         (OTHERS, "advice.json", advise_summary.Advice),

@@ -45,6 +45,11 @@ def test_the_shop_fails_two_faults_until_it_is_fixed(user):
     assert failed == ["read-only", "dead-host"], output
     assert block("Rehearse it", "text").splitlines()[0] in output
     assert "ReadOnly" in (user.folder / "reports/latest/faults/read-only/app.log").read_text()
+    at_k0 = ". .venv/bin/activate\n" + block("See what k buys")
+    user.run(at_k0, exit_codes=(1,))
+    assert user.summary["faults"][0]["app_lost"] > 0
+    user.run(at_k0.replace("--k 0", "--k 1"))
+    assert user.summary["faults"][0]["app_lost"] == 0
     fix_shop(user.folder)
     output = user.run(". .venv/bin/activate\n" + block("Fix it"))
     assert block("Fix it", "text").splitlines()[0] in output
@@ -61,6 +66,7 @@ def test_a_project_with_migrations_a_login_and_its_own_variables(user):
     (crash,) = user.summary["faults"]
     assert crash["outcome"] == "recovered"
     assert crash["app_downtime_s"] > 0
+    assert (crash["app_lost"], crash["app_duplicates"]) == (0, 0)
 
 
 def test_the_workflow_passes_for_the_fixed_shop(user):

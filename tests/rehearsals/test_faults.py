@@ -24,6 +24,9 @@ def test_careful_pool_recovers_when_its_own_log_says(engine, tmp_path):
     faults = rehearsal.faults
     assert [result["drill"]["failovers"] for result in faults.values()] == [1, 1, 1, 0, 0]
     assert not any(result["connections"]["stranded"] for result in faults.values())
+    assert {(result["app_lost"], result["app_duplicates"]) for result in faults.values()} == {
+        (0, 0)
+    }
     assert faults["no-quorum"]["reads"] == "stopped"
     assert faults.pop("one-standby")["downtime_s"] < faults["no-quorum"]["downtime_s"]
     for fault, result in faults.items():

@@ -22,15 +22,15 @@ def database() -> psycopg.Connection[Any]:
     return connection
 
 
-def log_event(item: int, event: str) -> None:
+def log_event(item: int, event: str, order: str | None = None) -> None:
     """Insert a row, and commit."""
-    database().execute("INSERT INTO shop_events (item, event) VALUES (%s, %s)", [item, event])
+    database().execute("INSERT INTO shop_events VALUES (%s, %s, %s)", [item, event, order])
 
 
 database().execute("""
     CREATE TABLE IF NOT EXISTS shop_stock AS
         SELECT item, 100 AS quantity FROM generate_series(1, 20) AS item;
-    CREATE TABLE IF NOT EXISTS shop_events (item integer, event text)
+    CREATE TABLE IF NOT EXISTS shop_events (item integer, event text, order_id text)
 """)
 
 
@@ -47,7 +47,7 @@ def add_to_cart(item: int) -> None:
 
 
 @app.post("/checkout")
-def checkout(item: int) -> None:
+def checkout(item: int, order: str) -> None:
     """Commit each step separately, as many applications do by accident."""
     for step in CHECKOUT_STEPS:
-        log_event(item, step)
+        log_event(item, step, order)

@@ -1,5 +1,7 @@
 """Customers of the shop in app.py. This file uses only Locust."""
 
+from uuid import uuid4
+
 from locust import HttpUser, between, task
 
 
@@ -20,5 +22,8 @@ class Customer(HttpUser):
 
     @task
     def checkout(self) -> None:
-        """Buy an item."""
-        self.client.post("/checkout?item=1", name="/checkout")
+        """Buy an item. A rehearsal searches the database for the order's number."""
+        order = uuid4().hex
+        self.client.post(
+            f"/checkout?item=1&order={order}", name="/checkout", context={"stored": order}
+        )

@@ -7,6 +7,7 @@ rehearsal itself decides how long a fault lasts.
 from collections.abc import Iterator, Sequence
 
 from orchestration.commands.advise.summary import RehearsedFault
+from orchestration.commands.rehearsal import write_sentences
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.report.markup import literal
 from orchestration.text import count, exact, seconds, series
@@ -20,6 +21,8 @@ def rehearsed_faults(runs: Sequence[RehearsalSummary]) -> Iterator[RehearsedFaul
                 fault=result.fault,
                 fault_s=run.fault_s,
                 has_failed=result.has_failed,
+                app_lost=result.app_lost,
+                app_duplicates=result.app_duplicates,
                 reads=result.reads,
                 reads_stopped_after_s=result.reads_stopped_after_s,
             )
@@ -33,6 +36,8 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
                 f"{name}: The application did not recover from {series(failed)}. That run's report "
                 "has the likely cause."
             )
+        if wrong_writes := write_sentences.headline(run.faults):
+            yield f"{name} (k={run.k}): {wrong_writes}"
         if lost := sum(result.lost for result in run.faults):
             yield f"{name} lost {count(lost, 'acknowledged write')} at k={run.k}."
 

@@ -73,6 +73,8 @@ class RehearsedFault(msgspec.Struct, frozen=True, kw_only=True):
     fault: Fault
     fault_s: float
     has_failed: bool
+    app_lost: int | None = None
+    app_duplicates: int | None = None
     reads: Reads | None
     reads_stopped_after_s: float | None
 

@@ -12,7 +12,7 @@ import msgspec
 from orchestration.commands.compare.drill_results import Margin, Verdict
 from orchestration.commands.compare.drills import DEFAULT_MARGIN_PERCENT, TONES
 from orchestration.commands.compare.report import NAME
-from orchestration.commands.rehearsal import records, results, sentences
+from orchestration.commands.rehearsal import records, results, sentences, write_sentences
 from orchestration.commands.rehearsal.summary import FaultResult, Outcome, RehearsalSummary
 from orchestration.config.rehearsal import MEANINGS, Fault
 from orchestration.errors import ExitCode
@@ -102,7 +102,7 @@ def compare(
 def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
     if _has_new_failure(new, base):
         return "worse"
-    if base.is_undecided or new.is_undecided:
+    if base.is_undecided or new.is_undecided or _has_incomparable_writes(base, new):
         return "unknown"
     if _is_slower(new, base, margin) or (base.reads, new.reads) == ("continued", "unknown"):
         return "unclear"
@@ -111,7 +111,18 @@ def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
     return "better" if _has_new_failure(base, new) else "similar"
 
 
+def _has_incomparable_writes(base: FaultResult, new: FaultResult) -> bool:
+    """Whether only BASE has checked the writes, or only NEW has and found wrong ones."""
+    if base.app_lost is None:
+        return new.has_wrong_writes
+    return new.app_lost is None
+
+
 def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
+    if result.app_lost and other.app_lost == 0:
+        return True
+    if result.app_duplicates and other.app_duplicates == 0:
+        return True
     if result.lost and not other.lost:
         return other.outcome != "not-tested"
     if other.outcome != "recovered":
@@ -141,6 +152,8 @@ def _text(result: FaultResult) -> str:
     text = sentences.application_downtime(result)
     if result.outcome == "not-recovered":
         text = "did not recover"
+    if result.has_wrong_writes:
+        text += f"; {write_sentences.outcome(result)}"
     return f"{text}; {count(result.lost, 'write')} lost" if result.lost else text
 
 
@@ -160,6 +173,8 @@ def _headline(faults: list[FaultComparison], new: RehearsalSummary) -> str:
         parts.append("NEW is no worse than BASE in any fault.")
     if failed := [fault.fault for fault in new.faults if fault.has_failed]:
         parts.append(f"In NEW, the application did not recover from {series(failed)}.")
+    if wrong := [fault.fault for fault in new.faults if fault.has_wrong_writes]:
+        parts.append(f"In NEW, the application lost or duplicated writes in {series(wrong)}.")
     return " ".join(parts)
 
 
@@ -169,6 +184,7 @@ def _differences(base: records.RehearsalManifest, new: records.RehearsalManifest
         "k": base.plan.k != new.plan.k,
         "locustfile": base.plan.workload.digest != new.plan.workload.digest,
         "number of users": base.plan.users != new.plan.users,
+        "length of a fault": base.plan.fault_s != new.plan.fault_s,
         "timeout": base.plan.timeout_s != new.plan.timeout_s,
     }
     return [

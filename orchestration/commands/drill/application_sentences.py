@@ -112,9 +112,12 @@ def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:
     if unconfirmed := app.kinds_in("unconfirmed"):
         remedy = f"{_MORE_REQUESTS} The drill waits up to `--timeout`."
         if unconfirmed[0].relapses:
+            error = (
+                code(unconfirmed[0].last_error) if unconfirmed[0].last_error else "a slow response"
+            )
             remedy = (
-                "It failed again after successes. Raise `--timeout`, or accept expected errors "
-                "with `catch_response`."
+                f"It failed again after successes, with {error}. Raise `--timeout`, or accept "
+                "expected errors with `catch_response`."
             )
         yield Caution(
             f"{_names(unconfirmed)} did not succeed often or long enough after the fault to show "

@@ -27,6 +27,14 @@ OTHER_NAMES: Final = "(other requests)"
 STARTUP_NS: Final = NS_PER_S
 
 
+def is_inside(response: Response, start_ns: int, end_ns: int) -> bool:
+    """Whether a request began and ended well within an outage.
+
+    An application with a weaker quorum can resume writing before the drill does.
+    """
+    return start_ns + MIN_GAP_NS < response.start_ns <= response.end_ns < end_ns - LEAD_NS
+
+
 class Recovery:
     """Follows the application through the database's outages.
 
@@ -34,11 +42,19 @@ class Recovery:
         outages: may grow, but must have each outage before the lines that follow its start.
         trigger_ns: from when the user's fault may have taken effect, if that is known.
         settle_s: how long no request must fail or hang before the errors count as over.
+        suspects_writes: whether a write that succeeds during an outage leaves its kind unchecked.
     """
 
     def __init__(
-        self, kinds: Kinds, outages: Sequence[Outage], trigger_ns: int | None, settle_s: float
+        self,
+        kinds: Kinds,
+        outages: Sequence[Outage],
+        trigger_ns: int | None,
+        settle_s: float,
+        *,
+        suspects_writes: bool = True,
     ) -> None:
+        self._suspects_writes = suspects_writes
         self._kinds, self._outages = kinds, outages
         self._settle_ns = round(settle_s * NS_PER_S)
         self._baseline_end_ns = MAX_TIME_NS if trigger_ns is None else trigger_ns
@@ -139,12 +155,8 @@ class Recovery:
                 needed_ns = min(needed_ns, HANG_NS)
             if success.start_ns < end_ns and delay_ns > needed_ns:
                 kind.has_waited = True
-            is_inside = (
-                start_ns + MIN_GAP_NS < success.start_ns <= success.end_ns < end_ns - LEAD_NS
-            )
-            # An application with a weaker quorum can resume writing before the drill does.
-            if is_unchecked_write and is_inside and not kind.has_waited:
-                kind.is_suspicious = True
+            if is_unchecked_write and is_inside(success, start_ns, end_ns) and not kind.has_waited:
+                kind.is_suspicious = self._suspects_writes
 
     def _usual_ns_of(self, series: Series | None) -> int:
         if series is None or series.usual_ns is None:
@@ -208,6 +220,7 @@ class Recovery:
             ignored_errors=sum(series.errors.ignored for series in self._by_kind.values()),
             silence_s=rounded_s(max(self._silence_ns, self._now_ns - self._success_ns)),
             stopped_users=self._waiting.stopped_users,
+            hanging=sum(self._waiting.overdue.get(name, 0) for name in hanging_names),
             kinds=kinds,
             requests=self._named_results(hanging_names, kinds),
         )

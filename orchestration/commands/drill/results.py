@@ -58,8 +58,12 @@ class _Loss(NamedTuple):
     first_ns: int
 
 
-def summarise(run: DrillRun) -> DrillSummary:
-    """Read the history twice: first to find the outages, then to attribute each write to one."""
+def summarise(run: DrillRun, *, suspects_writes: bool = True) -> DrillSummary:
+    """Read the history twice: first to find the outages, then to attribute each write to one.
+
+    Args:
+        suspects_writes: as for `Recovery`. A rehearsal judges such writes itself.
+    """
     manifest, plan = run.manifest, run.manifest.plan
     # The drill may still be running, so no check must be newer than the history that is read.
     check_count = sum(1 for _ in run.events(Check))
@@ -111,7 +115,14 @@ def summarise(run: DrillRun) -> DrillSummary:
     quorums = protection.quorums(manifest, [*run.events(Setting)], tracker.outages)
     for outage, (before, after) in zip(summary.outages, pairwise(quorums), strict=True):
         outage.k, outage.k_after = before, after
-    summary.application = _application_result(run, tracker.outages, summary.timeline, end_ns)
+    recovery = Recovery(
+        Kinds(run.requests()),
+        tracker.outages,
+        run.trigger_ns(),
+        plan.settle_s,
+        suspects_writes=suspects_writes,
+    )
+    summary.application = _application_result(run, recovery, summary.timeline, end_ns)
     judge(summary, plan)
     summary.sentence = " ".join(
         [f"{topic.value}: {value}." for topic, value in main_results(summary, plan).items()]
@@ -121,11 +132,8 @@ def summarise(run: DrillRun) -> DrillSummary:
 
 
 def _application_result(
-    run: DrillRun, outages: list[Outage], timeline: Timeline, end_ns: int
+    run: DrillRun, recovery: Recovery, timeline: Timeline, end_ns: int
 ) -> ApplicationResult | None:
-    recovery = Recovery(
-        Kinds(run.requests()), outages, run.trigger_ns(), run.manifest.plan.settle_s
-    )
     succeeded, failed = [0] * len(timeline.lost), [0] * len(timeline.lost)
     step_ns = round(timeline.step_s * NS_PER_S)
     for line in takewhile(lambda line: line.end_ns <= end_ns, attribute_exceptions(run.requests())):

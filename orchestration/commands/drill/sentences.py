@@ -69,7 +69,7 @@ def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
                 return share(value / 100)
             case "visible":
                 return ms(value)
-            case "lost" | "app_errors":
+            case "lost" | "app_errors" | "app_lost" | "app_duplicates":
                 return fixed(value, 0)
             case _:
                 return seconds(value / 1_000)

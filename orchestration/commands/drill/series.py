@@ -56,7 +56,7 @@ class _Run:
 
 @dataclass(slots=True)
 class _Episode:
-    """``outcomes`` begins with the first success after the fault, and is true for trouble."""
+    """``outcomes`` begins once requests have worked after the fault, and is true for trouble."""
 
     start_ns: int
     trouble_ns: int = 0
@@ -178,6 +178,7 @@ class Series:
         self._episode: _Episode | None = None
         self._streak = self._streak_start_ns = self._relapses = 0
         self._worked_ns = self._slowest_ns = 0
+        self._last_error = ""
         self._fastest_ns: int | None = None
 
     @property
@@ -211,6 +212,7 @@ class Series:
             return
         for failure in self.errors.add(response, self.baseline, self._fault):
             self._add_trouble(failure)
+            self._last_error = failure.error
         if response.error:
             return
         if self.usual_ns is not None and is_hanging(took_ns, self.usual_ns):
@@ -237,7 +239,7 @@ class Series:
             self._relapses += 1
             if episode.trouble_ns:
                 episode.successes_before_relapses += self._streak
-        if episode.outcomes:
+        if episode.outcomes or episode.relapses:
             episode.outcomes.append(True)
         episode.start_ns = min(episode.start_ns, response.start_ns)
         episode.trouble_ns = max(episode.trouble_ns, response.end_ns)
@@ -297,6 +299,8 @@ class Series:
         """Whether trouble continued into the second half of the time since the fault."""
         if self._is_confirmed(now_ns) or (self._streak and not episode.relapses):
             return False
+        if episode.relapses and sum(episode.outcomes) == 1:
+            return False  # a single late error shows neither a recovery nor a failure
         is_late = episode.trouble_ns > (self._fault.end_ns + now_ns) / 2
         return is_late and episode.trouble_sent_ns > self._fault.end_ns
 
@@ -344,6 +348,7 @@ class Series:
             relapses=self._relapses,
             streak=self._streak,
             errors=self.errors.counted,
+            last_error=self._last_error,
             errors_until_s=None if until_ns is None else rounded_s(until_ns),
             slowest_s=rounded_s(slowest_ns),
             is_frequent=is_frequent,

@@ -77,6 +77,7 @@ class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
     baseline_requests: int = 0
     relapses: int = 0
     streak: int = 0
+    last_error: str = ""
 
 
 class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -90,6 +91,7 @@ class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
     is_observed: bool = True
     is_settled: bool = True
     stopped_users: int = 0
+    hanging: int = 0
     silence_s: float = 0.0
     ignored_errors: int = 0
     kinds: list[RequestResult] = []

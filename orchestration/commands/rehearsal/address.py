@@ -5,6 +5,7 @@ all data, so that nothing can slip through after a connection has gone silent.
 """
 
 import asyncio
+import re
 import socket
 import struct
 import sys
@@ -31,9 +32,15 @@ T = TypeVar("T")
 
 @dataclass(slots=True, eq=False)
 class _Connection:
+    """An exchange is a request and its response. A connection that is cut gets no responses."""
+
     client: asyncio.StreamWriter
     server_port: int | None
     is_silent: bool
+    exchanges: int = 0
+    awaits_response: bool = False
+    is_cut: bool = False
+    is_listening: bool = False
 
     @property
     def client_port(self) -> int:
@@ -43,13 +50,20 @@ class _Connection:
 class StableAddress:
     """Listens at `port` while it is entered.
 
+    Args:
+        subscription: as in `Engine`.
+
     Attributes:
+        has_cut: whether `cut_next_response` has found a response.
         accepted: how many connections clients have opened.
         received_bytes: how much they have sent.
     """
 
-    def __init__(self, server_port: int) -> None:
+    def __init__(self, server_port: int, subscription: bytes = b"") -> None:
         self.accepted = self.received_bytes = 0
+        self.has_cut = False
+        self._cut_after: int | None = None
+        self._subscription = re.compile(subscription) if subscription else None
         self._server_port: int | None = server_port
         self._is_silent = False
         self._connections: set[_Connection] = set()
@@ -80,15 +94,29 @@ class StableAddress:
         """Never respond on the open connections again, nor to new ones until `lead_to`."""
         self._call(self._go_silent())
 
+    def cut_next_response(self, after_exchanges: int | None) -> None:
+        """Drop one response, on a connection that has had so many exchanges; None cancels that.
+
+        Its client then waits for a query that the server has executed, as it may in a real crash.
+        """
+        self._call(self._cut_next_response(after_exchanges))
+
+    def has_listener(self) -> bool:
+        """Whether a connection to the current server has asked for notifications."""
+        return any(
+            connection.is_listening and not self._is_stranded(connection)
+            for connection in self._call(self._list_open())
+        )
+
     def open_connections(self) -> int:
         return len(self._call(self._list_open()))
 
     def stranded_connections(self) -> int:
         """Return how many connections clients keep open to a former server."""
-        return sum(
-            connection.is_silent or connection.server_port != self._server_port
-            for connection in self._call(self._list_open())
-        )
+        return sum(map(self._is_stranded, self._call(self._list_open())))
+
+    def _is_stranded(self, connection: _Connection) -> bool:
+        return connection.is_silent or connection.server_port != self._server_port
 
     def _call(self, work: Coroutine[None, None, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
@@ -116,8 +144,10 @@ class StableAddress:
                 responses, server = await asyncio.open_connection(HOST, connection.server_port)
                 self._start(self._forward_requests(connection, requests, server))
                 while (data := await responses.read(CHUNK_BYTES)) and not connection.is_silent:
-                    connection.client.write(data)
-                    await connection.client.drain()
+                    self._note_response(connection)
+                    if not connection.is_cut:
+                        connection.client.write(data)
+                        await connection.client.drain()
         if not connection.is_silent:
             self._connections.discard(connection)
             connection.client.close()
@@ -127,9 +157,27 @@ class StableAddress:
     ) -> None:
         with suppress(OSError), closing(server):
             while (data := await requests.read(CHUNK_BYTES)) and not connection.is_silent:
-                self.received_bytes += len(data)
+                self._note_request(connection, data)
                 server.write(data)
                 await server.drain()
+
+    def _note_request(self, connection: _Connection, data: bytes) -> None:
+        self.received_bytes += len(data)
+        connection.awaits_response = True
+        for statement in self._subscription.finditer(data) if self._subscription else ():
+            connection.is_listening = not statement[1]
+
+    def _note_response(self, connection: _Connection) -> None:
+        if not connection.awaits_response:
+            return
+        if self._cut_after is not None and connection.exchanges >= self._cut_after:
+            connection.is_cut = self.has_cut = True
+            self._cut_after = None
+        connection.awaits_response = False
+        connection.exchanges += 1
+
+    async def _cut_next_response(self, after_exchanges: int | None) -> None:
+        self._cut_after = None if self.has_cut else after_exchanges
 
     async def _lead_to(self, server_port: int | None) -> None:
         if self._is_silent:

@@ -13,12 +13,12 @@ from orchestration.commands.drill import cleanup, table
 from orchestration.commands.drill.command import new_table_name
 from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import DrillManifest, DrillPlan, DrillRun
-from orchestration.commands.rehearsal import records, results, sentences
+from orchestration.commands.rehearsal import records, results, sentences, write_sentences, writes
 from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.commands.rehearsal.faults import Deployment, port_of
 from orchestration.commands.rehearsal.records import APP_LOG, FAULT_FILE, FaultRecord, RehearsalPlan
 from orchestration.commands.rehearsal.watch import Watch
-from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.probe import Probe, probe_class
 from orchestration.engines.interface.registry import find
@@ -111,6 +111,8 @@ class _Rehearsal:
                 replace_file(folder / FAULT_FILE, to_json(record))
             result = results.fault_result(records.read(self.folder.path), fault)
             self.say(f"  Application downtime: {plain(sentences.application_downtime(result))}")
+            if result.writes:
+                self.say(f"  Application's writes: {write_sentences.outcome(result)}")
 
     @contextmanager
     def _deploy(self, folder: Path) -> Iterator[Deployment]:
@@ -128,7 +130,8 @@ class _Rehearsal:
             cluster = for_failovers(started)
             cluster.set_quorum(self.plan.k)
             port = port_of(cluster.leader_url)
-            with StableAddress(port) as address, StableAddress(port) as probe_address:
+            subscription = find(self.spec.engine).subscription
+            with StableAddress(port, subscription) as address, StableAddress(port) as probe_address:
                 yield Deployment(cluster, address, probe_address)
 
     def _measure(self, fault: Fault, deployment: Deployment, folder: Path) -> FaultRecord:
@@ -153,11 +156,13 @@ class _Rehearsal:
                     monitor=monitor,
                     load=cast("Application", monitor.application),
                 )
-                watch.learn_baseline()
-                connections = watch.go_through(fault)
+                record = watch.observe(fault)
             exit_code = app.exit_code
             cleanup.finish(probe, run)
-        return FaultRecord(drill=run.manifest, connections=connections, app_exit_code=exit_code)
+            # The load has ended, but the application may still be working through a queue.
+            patience_s = self.plan.timeout_s if exit_code is None else 0.0
+            checked = writes.check(run, deployment.servers.dump, patience_s)
+        return msgspec.structs.replace(record, app_exit_code=exit_code, writes=checked)
 
     @contextmanager
     def _uninterrupted(self, manager: AbstractContextManager[T]) -> Iterator[T]:
@@ -191,7 +196,11 @@ class _Rehearsal:
                 duration_s=LONGEST_DRILL_S,
                 timeout_s=plan.timeout_s,
                 settle_s=plan.settle_s,
-                requirements=plan.requirements,
+                requirements=tuple(
+                    requirement
+                    for requirement in plan.requirements
+                    if requirement.quantity not in WRITE_QUANTITIES
+                ),
                 workload=plan.workload,
                 users=plan.users,
                 spawn_rate=plan.spawn_rate,

@@ -3,16 +3,17 @@
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
+from typing import cast
 from urllib.parse import urlsplit
 
 from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.config.rehearsal import FAILOVERS, Fault
 from orchestration.engines.base import faults
-from orchestration.engines.interface.capabilities import HasWritableFollowers
+from orchestration.engines.interface.capabilities import HasWritableFollowers, ShowsApplication
 from orchestration.engines.interface.protocol import FailoverCluster
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Deployment:
     """A local cluster behind the application's address.
 
@@ -24,6 +25,14 @@ class Deployment:
     cluster: FailoverCluster
     address: StableAddress
     probe_address: StableAddress
+    _read_only_url: str = ""
+
+    @property
+    def servers(self) -> ShowsApplication:
+        return cast("ShowsApplication", self.cluster)
+
+    def rejected_writes(self) -> int:
+        return self.servers.rejected_writes(self._read_only_url) if self._read_only_url else 0
 
     def under(self, fault: Fault) -> AbstractContextManager[None]:
         """Return a context in which the fault is in effect. Afterward, the database works."""
@@ -49,6 +58,7 @@ class Deployment:
             if isinstance(cluster, HasWritableFollowers):
                 cluster.make_read_only(follower_url)
             self.address.lead_to(port_of(follower_url))
+            self._read_only_url = follower_url
         yield
         for address in (self.address, self.probe_address):
             address.lead_to(port_of(cluster.leader_url))

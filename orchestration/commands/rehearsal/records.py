@@ -5,7 +5,7 @@ of the user's own cluster.
 """
 
 from pathlib import Path
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -21,6 +21,8 @@ from orchestration.runs.records import RunHeader, read_manifest
 FAULT_FILE: Final = "fault.json"
 APP_LOG: Final = "app.log"
 LINGER_S: Final = 8.0
+
+Obstacle = Literal["short", "repeated", "too-few", "not-kept"]
 
 
 class RehearsalPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,12 +65,45 @@ class Connections(msgspec.Struct, frozen=True, kw_only=True):
     lingering: int = 0
 
 
+class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
+    """The acknowledged requests of one kind that named a stored value. A count is None if unknown.
+
+    Attributes:
+        met_fault: how many of them ran during the fault, or in the second before it.
+        tables: those that lack the lost values, or have the duplicates.
+        found_in: other tables that do have a lost value, such as a queue.
+    """
+
+    request: str
+    acknowledged: int
+    met_fault: int
+    obstacle: Obstacle | None = None
+    lost: int | None = None
+    duplicates: int | None = None
+    lost_values: list[str] = []
+    duplicated_values: list[str] = []
+    tables: list[str] = []
+    found_in: list[str] = []
+
+
 class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """`FAULT_FILE`, which is written once the fault's drill is complete."""
+    """`FAULT_FILE`, which is written once the fault's drill is complete.
+
+    Attributes:
+        exited_processes: the command lines of those that are gone without a replacement.
+        rejected_writes: how many the read-only server rejected in the last ``settle_s``.
+        has_stopped_listening: whether the application listened for notifications before the fault,
+            but not on the new leader.
+    """
 
     drill: DrillManifest
     connections: Connections
     app_exit_code: int | None = None
+    exited_processes: list[str] = []
+    rejected_writes: int = 0
+    has_stopped_listening: bool = False
+    canceled_commits: int = 0
+    writes: list[CheckedWrites] = []
 
 
 class RehearsalRun(NamedTuple):

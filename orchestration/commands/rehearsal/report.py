@@ -12,7 +12,7 @@ from orchestration.commands.drill import report as drill_report
 from orchestration.commands.drill import sentences as drill_sentences
 from orchestration.commands.drill.kinds import is_read
 from orchestration.commands.drill.summary import RequirementResult
-from orchestration.commands.rehearsal import records, results, sentences
+from orchestration.commands.rehearsal import records, results, sentences, write_sentences
 from orchestration.commands.rehearsal.records import APP_LOG, RehearsalRun
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.config.limits import format_duration
@@ -38,7 +38,7 @@ from orchestration.report.document import (
 from orchestration.report.markup import code, literal, plain
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
-from orchestration.text import count, exact, series
+from orchestration.text import ABSENT, count, exact, series
 
 _METHOD: Final = (
     "Each fault had a new local cluster and a newly started application. The rehearsal chose how "
@@ -56,18 +56,18 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
         f"{count(summary.followers, engine.follower_noun)}, k={summary.k} and "
         f"{count(summary.users, 'user')}.\n{summary.run}"
     )
+    columns = [
+        words("fault", [fault.fault for fault in faults], is_key=True),
+        Column("database down", [*map(sentences.database_downtime, faults)]),
+        words("application down", [*map(sentences.application_downtime, faults)]),
+    ]
+    if any(fault.writes for fault in faults):
+        columns.append(words("application's writes", [*map(write_sentences.outcome, faults)]))
     return Document(
         name=summary.run,
-        judgements=[Judgement("Verdict", *drill_report.STATUSES[_status(summary)])],
+        judgements=[_judgement(summary)],
         sentence=summary.sentence,
-        table=Table(
-            look="words",
-            columns=[
-                words("fault", [fault.fault for fault in faults], is_key=True),
-                Column("database down", [*map(sentences.database_downtime, faults)]),
-                words("application down", [*map(sentences.application_downtime, faults)]),
-            ],
-        ),
+        table=Table(look="words", columns=columns),
         warnings=[*_warnings(run, summary)],
         blocks=[*_blocks(run, summary, footnote)],
         details=[
@@ -79,10 +79,15 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
     )
 
 
-def _status(summary: RehearsalSummary) -> drill_report.Status:
-    if summary.verdict == "breached" and any(fault.has_failed for fault in summary.faults):
-        return "broken"
-    return summary.verdict
+def _judgement(summary: RehearsalSummary) -> Judgement:
+    faults = summary.faults
+    has_lost = any(
+        fault.has_unexpected_loss or fault.is_unpermitted("app_lost") for fault in faults
+    )
+    if summary.verdict == "violated" and not has_lost:
+        return Judgement("Verdict", "duplicated writes", "bad")
+    is_broken = summary.verdict == "breached" and any(fault.has_failed for fault in faults)
+    return Judgement("Verdict", *drill_report.STATUSES["broken" if is_broken else summary.verdict])
 
 
 def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]:
@@ -95,9 +100,8 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
                 verdict = "was not met" if test.result == "breached" else "could not be decided"
                 text = f"{code(test.text)} {verdict} ({_measured(test, fault)})."
                 yield Caution(text, mark=f"{fault.fault}:")
-        if fault.drill and not fault.has_failed:
-            for warning in drill_sentences.warnings(fault.drill):
-                doubts[warning].append(fault.fault)
+        for warning in _limits(fault):
+            doubts[warning].append(fault.fault)
     for warning, names in doubts.items():
         yield warning._replace(mark=f"{', '.join(names)}:")
     kinds = [kind for fault in summary.faults if (app := fault.application) for kind in app.kinds]
@@ -106,10 +110,19 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
             "The locustfile sent only GET or HEAD requests, so writes may not have been tested.",
             "Add a task that writes.",
         )
+    elif kinds and not any(fault.writes for fault in summary.faults):
+        yield Caution("The application's writes were not checked.", write_sentences.HOW_TO_CHECK)
     if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
         yield Caution(
-            "`docs/reference/pools.md` has settings for pools on PostgreSQL.", mark="Fixes:"
+            "`docs/reference/pools.md` has tested settings for common drivers.", mark="Fixes:"
         )
+
+
+def _limits(fault: FaultResult) -> Iterator[Caution]:
+    if fault.drill and not fault.has_failed:
+        yield from drill_sentences.warnings(fault.drill)
+    for writes in fault.writes:
+        yield from write_sentences.limits(writes)
 
 
 def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
@@ -122,6 +135,21 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
         )
     if fault.lost:
         yield Caution(f"The database lost {count(fault.lost, 'acknowledged write')}.", mark=mark)
+    for writes in fault.writes:
+        yield from (finding._replace(mark=mark) for finding in write_sentences.findings(writes))
+    if fault.canceled_commits:
+        yield Caution(
+            f"The application canceled {count(fault.canceled_commits, 'commit')} that waited for "
+            "the quorum. Such a commit becomes visible, although a failover can lose it.",
+            "Use a deadline that closes the connection instead.",
+            mark,
+        )
+    if fault.exempt_writes:
+        yield Caution(
+            f"The locustfile accepted {count(fault.exempt_writes, 'write')} with `catch_response` "
+            "while the database could not commit.",
+            mark=mark,
+        )
     if fault.diagnosis and fault.connections:
         log = records.folder_of(Path(), fault.fault) / APP_LOG
         engine = find(run.manifest.clusters[0].engine)
@@ -132,8 +160,11 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
             "The report has the downtime of every other request.",
             mark,
         )
-    if fault.drill and fault.outcome == "inconclusive":
-        yield Caution(f"There is no result, because {series(fault.drill.doubts)}.", mark=mark)
+    if fault.outcome == "inconclusive":
+        remedy = ""
+        if fault.unproven_writes:
+            remedy = "Let the rehearsal check them. If they store nothing, use `catch_response`."
+        yield Caution(f"There is no result, because {series(fault.doubts)}.", remedy, mark)
 
 
 def _measured(test: RequirementResult, fault: FaultResult) -> str:
@@ -146,6 +177,8 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iter
     if run.manifest.message:
         first_line, _, other_lines = run.manifest.message.partition("\n")
         yield Section(heading="Problems", passages=[Passage(literal(first_line), other_lines)])
+    if any(fault.writes for fault in summary.faults):
+        yield _writes_table(summary)
     for fault in summary.faults:
         if fault.drill:
             title = f"During the fault {fault.fault}"
@@ -159,6 +192,27 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iter
         if fault.application:
             table = drill_report.request_table(fault.application.kinds)
             yield replace(table, heading=f"Requests during {fault.fault}")
+
+
+def _writes_table(summary: RehearsalSummary) -> Table:
+    rows = [(fault.fault, writes) for fault in summary.faults for writes in fault.writes]
+
+    def column(heading: str, numbers: list[int | None]) -> Column:
+        return Column(heading, [ABSENT if number is None else f"{number:,}" for number in numbers])
+
+    return Table(
+        heading="The application's writes",
+        caption="A write met the fault if it ran during the fault, or in the second before it. "
+        "If few did, a loss can be missed.",
+        columns=[
+            words("fault", [fault for fault, _ in rows], is_key=True),
+            words("request", [literal(writes.request) for _, writes in rows]),
+            column("acknowledged", [writes.acknowledged for _, writes in rows]),
+            column("met the fault", [writes.met_fault for _, writes in rows]),
+            column("lost", [writes.lost for _, writes in rows]),
+            column("stored twice", [writes.duplicates for _, writes in rows]),
+        ],
+    )
 
 
 def _settings(run: RehearsalRun) -> ClusterInfo:
@@ -194,6 +248,8 @@ def _cases(run: RehearsalRun, fault: FaultResult) -> Iterator[junit.Case]:
         details=plain(sentences.application_downtime(fault)),
         text="\n".join(plain(str(finding)) for finding in _findings(run, fault)),
     )
+    if fault.writes:
+        yield _case_of_writes(fault)
     for test in fault.requirements:
         yield junit.Case(
             fault.fault,
@@ -202,6 +258,27 @@ def _cases(run: RehearsalRun, fault: FaultResult) -> Iterator[junit.Case]:
             kind=test.result,
             details=_measured(test, fault),
         )
+
+
+def _case_of_writes(fault: FaultResult) -> junit.Case:
+    problem: junit.Fault | None = None
+    if fault.has_unexpected_writes:
+        problem = "failure"
+    elif any(writes.obstacle for writes in fault.writes):
+        problem = "skipped"
+    cautions = [
+        caution
+        for writes in fault.writes
+        for caution in (*write_sentences.findings(writes), *write_sentences.limits(writes))
+    ]
+    return junit.Case(
+        fault.fault,
+        "stores each of the application's writes once",
+        fault=problem,
+        kind="violated" if fault.has_unexpected_writes else "unknown",
+        details=write_sentences.outcome(fault),
+        text="\n".join(plain(str(caution)) for caution in cautions),
+    )
 
 
 def files(run: RehearsalRun, summary: RehearsalSummary) -> dict[str, bytes]:
@@ -231,5 +308,5 @@ RUN_TYPE = RunType(
     files=files,
     conclude=conclude,
     why_incomparable="a rehearsal, which can be compared only with another rehearsal",
-    why_unresumable="a rehearsal. To run its remaining faults, use `quorumeter drill --faults`",
+    why_unresumable="a rehearsal. To run its remaining faults, use `quorumeter rehearse --faults`",
 )

@@ -1,19 +1,21 @@
 """Computes the summary of a rehearsal from the drills of its faults."""
 
+import math
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, Literal
 
 from msgspec.structs import replace
 
-from orchestration.analysis.intervals import Result, worst
+from orchestration.analysis.intervals import Interval, Result, compare_with_limit, worst
 from orchestration.commands.drill import results as drill_results
-from orchestration.commands.drill.kinds import is_read, without_ids
-from orchestration.commands.drill.records import NS_PER_S, DrillRun, rounded_s
+from orchestration.commands.drill.kinds import is_read, is_write, without_ids
+from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round, rounded_s
+from orchestration.commands.drill.recovery import is_inside
 from orchestration.commands.drill.series import LEAD_NS, is_hanging
 from orchestration.commands.drill.summary import DrillSummary, RequirementResult
-from orchestration.commands.rehearsal import records
+from orchestration.commands.rehearsal import records, writes
 from orchestration.commands.rehearsal.records import Connections, FaultRecord, RehearsalRun
 from orchestration.commands.rehearsal.sentences import headline
 from orchestration.commands.rehearsal.summary import (
@@ -23,8 +25,10 @@ from orchestration.commands.rehearsal.summary import (
     Reads,
     RehearsalSummary,
 )
-from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault
+from orchestration.config.requirements import Requirement
 from orchestration.load.contract.request_log import Line, Response
+from orchestration.text import count
 
 # Only this much of the baseline says how long a read takes, since the first ones are slow.
 WARM_NS: Final = 3 * NS_PER_S
@@ -63,7 +67,7 @@ def drill_of(run: RehearsalRun, fault: Fault) -> DrillRun:
 def _verdict(
     faults: Sequence[FaultResult], result: Result | None
 ) -> Literal["valid", "violated", "breached", "unknown"]:
-    if any(fault.has_unexpected_loss for fault in faults):
+    if any(fault.has_unexpected_loss or fault.has_unexpected_writes for fault in faults):
         return "violated"
     if result == "breached" or any(fault.has_failed for fault in faults):
         return "breached"
@@ -81,33 +85,115 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
         return FaultResult(fault=fault, outcome="not-tested", requirements=untested)
     record = run.records[fault]
     drill_run = drill_of(run, fault)
-    drill = drill_results.summarise(drill_run)
+    drill = drill_results.summarise(drill_run, suspects_writes=False)
     outage = max(drill.outages, key=lambda outage: outage.downtime_s, default=None)
     result = FaultResult(
         fault=fault,
-        outcome=_outcome(record, drill),
+        outcome="recovered",
         downtime_s=outage.downtime_s if outage else 0.0,
         lost=drill.lost,
         app_exit_code=record.app_exit_code,
+        app_lost=_total(kind.lost for kind in record.writes),
+        app_duplicates=_total(kind.duplicates for kind in record.writes),
+        writes=record.writes,
+        exited_processes=record.exited_processes if record.app_exit_code is None else [],
+        rejected_writes=record.rejected_writes,
+        has_stopped_listening=record.has_stopped_listening,
+        canceled_commits=record.canceled_commits,
         connections=record.connections,
-        requirements=drill.requirements,
         drill=drill,
     )
+    if outage:
+        start_ns, end_ns = round(outage.start_s * NS_PER_S), round(outage.end_s * NS_PER_S)
+        result = replace(result, waited_s=round(drill.duration_s - outage.end_s, 3))
+        if fault != "one-standby":
+            result = _with_early_writes(result, drill_run, start_ns, end_ns)
+        if fault not in FAILOVERS:
+            reads, after_s = judge_reads(drill_run.requests(), start_ns, end_ns)
+            result = replace(result, reads=reads, reads_stopped_after_s=after_s)
+    result = replace(result, doubts=[*drill.doubts, *_doubts(result, record)])
+    result = replace(result, outcome=_outcome(result))
     if result.outcome == "recovered" and drill.application:
         result = replace(result, app_downtime_s=drill.application.downtime_s)
-    if outage and fault not in FAILOVERS:
-        start_ns, end_ns = round(outage.start_s * NS_PER_S), round(outage.end_s * NS_PER_S)
-        reads, after_s = judge_reads(drill_run.requests(), start_ns, end_ns)
-        result = replace(result, reads=reads, reads_stopped_after_s=after_s)
-    return replace(result, diagnosis=_diagnose(result, record.connections))
+    return replace(
+        result,
+        requirements=[*_tests(result, drill, run.manifest.plan.requirements)],
+        diagnosis=_diagnose(result, record.connections),
+    )
 
 
-def _outcome(record: FaultRecord, drill: DrillSummary) -> Outcome:
-    if record.app_exit_code is not None:
+def _total(counts: Iterable[int | None]) -> int | None:
+    known = [number for number in counts if number is not None]
+    return sum(known) if known else None
+
+
+def _with_early_writes(
+    result: FaultResult, run: DrillRun, start_ns: int, end_ns: int
+) -> FaultResult:
+    """Count the writes that succeeded during an outage, apart from those that were looked up."""
+    # On a busy machine, the drill can notice the end of the fault late.
+    end_ns = min([end_ns, *(fault.end_ns for fault in run.events(Round))])
+    looked_up = {kind.request for kind in result.writes if not kind.obstacle}
+    early = [
+        success
+        for success in writes.successes(run)
+        if is_inside(success, start_ns, end_ns)
+        and (is_write(success.name) or success.stored)
+        and not success.is_setup
+        and not (success.stored and success.name in looked_up)
+    ]
+    exempt = sum(write.is_checked for write in early)
+    return replace(result, unproven_writes=len(early) - exempt, exempt_writes=exempt)
+
+
+def _doubts(result: FaultResult, record: FaultRecord) -> Iterator[str]:
+    """Yield clauses that can follow "because"."""
+    if result.unproven_writes:
+        number = count(result.unproven_writes, "write")
+        yield f"the application acknowledged {number} while the database could not commit"
+    if result.fault == "dead-host" and not record.connections.before:
+        yield "no connection was open when the host went silent"
+
+
+def _outcome(result: FaultResult) -> Outcome:
+    if result.app_exit_code is not None or result.exited_processes:
         return "exited"
-    if drill.application and drill.application.is_broken:
+    is_broken = result.application and result.application.is_broken
+    if is_broken or result.is_still_rejected or result.has_stopped_listening:
         return "not-recovered"
-    return "inconclusive" if drill.doubts else "recovered"
+    return "inconclusive" if result.doubts else "recovered"
+
+
+def _tests(
+    result: FaultResult, drill: DrillSummary, requirements: Iterable[Requirement]
+) -> Iterator[RequirementResult]:
+    for test in drill.requirements:
+        is_about_responses = test.quantity in {"app_downtime", "app_errors"}
+        if is_about_responses and test.result == "passed" and result.outcome != "recovered":
+            yield replace(test, result="unknown", at_most=None, is_lower_bound=True)
+        else:
+            yield test
+    for requirement in dict.fromkeys(requirements):
+        if requirement.quantity in WRITE_QUANTITIES:
+            yield _test_writes(result, requirement)
+
+
+def _test_writes(result: FaultResult, requirement: Requirement) -> RequirementResult:
+    test = RequirementResult(text=requirement.text, quantity=requirement.quantity)
+    is_about_loss = requirement.quantity == "app_lost"
+    counts = [kind.lost if is_about_loss else kind.duplicates for kind in result.writes]
+    if (value := _total(counts)) is None:
+        return test
+    is_partial = None in counts
+    interval = Interval(value, math.inf if is_partial else value)
+    return replace(
+        test,
+        value=value,
+        is_lower_bound=is_partial,
+        at_least=value,
+        at_most=None if is_partial else value,
+        result=compare_with_limit(interval, requirement.is_met_by),
+    )
 
 
 def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Reads, float | None]:

@@ -5,6 +5,7 @@ from typing import Final
 
 from orchestration.commands.drill import application_sentences
 from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.rehearsal import write_sentences
 from orchestration.commands.rehearsal.records import LINGER_S, Connections
 from orchestration.commands.rehearsal.summary import FaultResult
 from orchestration.engines.interface.engine import Engine
@@ -24,6 +25,8 @@ def headline(faults: Sequence[FaultResult]) -> str:
     sentences = [_recovery(faults)]
     if lost := sum(fault.lost for fault in faults):
         sentences.insert(0, f"The database lost {count(lost, 'acknowledged write')}.")
+    if wrong_writes := write_sentences.headline(faults):
+        sentences.insert(0, wrong_writes)
     for result, problem in (("breached", "was not met"), ("unknown", "could not be decided")):
         names = [
             fault.fault
@@ -57,11 +60,14 @@ def application_downtime(result: FaultResult) -> str:
     if result.outcome == "not-tested":
         return "not tested"
     if result.outcome == "exited":
+        if result.exited_processes:
+            return f"{count(len(result.exited_processes), 'process')} exited"
         return f"exited with code {result.app_exit_code}"
+    if result.outcome == "not-recovered":
+        within = f" within {result.waited_s:.0f} s" if result.waited_s else ""
+        return f"did not recover{within}: {_remaining_trouble(result)}"
     if app is None or result.outcome == "inconclusive":
         return f"inconclusive{_READS[result.reads]}"
-    if result.outcome == "not-recovered":
-        return f"did not recover: {_remaining_trouble(app)}"
     return _duration(app) + _READS[result.reads]
 
 
@@ -80,9 +86,19 @@ def _duration(app: ApplicationResult) -> str:
     return seconds(app.downtime_s)
 
 
-def _remaining_trouble(app: ApplicationResult) -> str:
+def _remaining_trouble(result: FaultResult) -> str:
+    if result.application and result.application.is_broken:
+        return _troubled_requests(result.application)
+    if result.is_still_rejected:
+        return "the read-only server still rejects its writes"
+    return "it no longer listens for notifications"
+
+
+def _troubled_requests(app: ApplicationResult) -> str:
     if not (failing := app.kinds_in("failing")):
         first, *others = app.kinds_in("hanging")
+        if app.hanging > 1:
+            return f"{app.hanging:,} requests still hang"
         return "requests still hang" if others else f"{code(first.name)} still hangs"
     worst = max(failing, key=lambda kind: kind.failing_share or 0.0)
     verb = "fail" if worst.errors else "hang"
@@ -109,10 +125,15 @@ def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) 
     old_server = "the read-only server"
     remedy = engine.read_only_remedy
     if result.fault == "dead-host":
-        old_server, remedy = "the dead host", f"Set {engine.dead_host_settings}."
+        old_server, remedy = (
+            "the dead host",
+            f"Set {engine.dead_host_settings}. With a pooler, set it there.",
+        )
     match result.diagnosis:
         case "exited":
             cause = "The application exited."
+            if names := series(map(code, result.exited_processes)):
+                cause = f"{names} exited, and nothing replaced it."
             remedy = f"Handle the errors of idle connections too. Its output is in {code(log)}."
         case "stayed-read-only" | "stayed-on-dead-host":
             cause = f"{stranded} stayed on {old_server}."

@@ -2,6 +2,7 @@
 
 import time
 from collections import Counter
+from collections.abc import Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Final
@@ -11,8 +12,15 @@ from orchestration.commands.drill.kinds import is_write, without_ids
 from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
 from orchestration.commands.rehearsal.faults import Deployment
-from orchestration.commands.rehearsal.records import LINGER_S, Connections, RehearsalPlan
-from orchestration.config.rehearsal import Fault
+from orchestration.commands.rehearsal.records import (
+    LINGER_S,
+    Connections,
+    FaultRecord,
+    RehearsalPlan,
+)
+from orchestration.commands.rehearsal.signs import Signs
+from orchestration.commands.rehearsal.writes import has_controls
+from orchestration.config.rehearsal import FAILOVERS, Fault
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.load.contract.request_log import Response
 from orchestration.runner.application import ApplicationError, RunningApplication
@@ -22,6 +30,11 @@ MIN_EXPOSURE_S: Final = 2.5
 DATABASE_TIMEOUT_S: Final = 60.0
 # A write that has failed this often, and never worked, could not show a recovery.
 MAX_BASELINE_FAILURES: Final = 5
+# A login takes at most this many requests and responses.
+LOGIN_EXCHANGES: Final = 4
+QUERY_TIMEOUT_S: Final = 10.0
+# How much longer the baseline can take if writes that name values are slow or rare.
+CONTROLS_TIMEOUT_S: Final = 15.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +46,14 @@ class Watch:
     monitor: Monitor
     load: Application
 
-    def learn_baseline(self) -> None:
+    def observe(self, fault: Fault) -> FaultRecord:
+        """Return what can be seen while the load runs."""
+        commands_at_start = self.app.commands()
+        self._learn_baseline()
+        self.monitor.wait(lambda: has_controls(self.run), CONTROLS_TIMEOUT_S)
+        return self._go_through(fault, commands_at_start)
+
+    def _learn_baseline(self) -> None:
         """Wait until the usual responses are known.
 
         Raises:
@@ -93,8 +113,20 @@ class Watch:
                     + self.app.last_lines()
                 )
 
-    def go_through(self, fault: Fault) -> Connections:
+    def _await_query(self) -> None:
+        """Return while the application waits for a response that it will never get."""
+        address = self.deployment.address
+        # If each connection serves only one query, that can look like a part of its login.
+        for exchanges in (LOGIN_EXCHANGES, 0):
+            address.cut_next_response(exchanges)
+            self.monitor.wait(lambda: address.has_cut, QUERY_TIMEOUT_S)
+        address.cut_next_response(None)
+
+    def _go_through(self, fault: Fault, commands_at_start: Mapping[int, str]) -> FaultRecord:
         address, monitor = self.deployment.address, self.monitor
+        signs = Signs(self.deployment, self.app, commands_at_start, self.plan.settle_s)
+        if fault in FAILOVERS:
+            self._await_query()
         before = address.open_connections()
         start_ns = monitor.now_ns()
         end_s = time.monotonic() + self.plan.fault_s
@@ -106,16 +138,24 @@ class Watch:
         self.run.add(
             Round(number=1, start_ns=start_ns, end_ns=monitor.now_ns(), exit_code=0, output_file="")
         )
-        lingering = self._wait_for_recovery()
-        return Connections(
+        lingering = self._wait_for_recovery(signs)
+        connections = Connections(
             before=before,
             during=during,
             new=address.accepted - accepted,
             lingering=lingering,
             stranded=address.stranded_connections(),
         )
+        return FaultRecord(
+            drill=self.run.manifest,
+            connections=connections,
+            exited_processes=signs.exited_processes,
+            rejected_writes=signs.rejected_writes,
+            has_stopped_listening=signs.has_stopped_listening,
+            canceled_commits=self.deployment.servers.canceled_commits(),
+        )
 
-    def _wait_for_recovery(self) -> int:
+    def _wait_for_recovery(self, signs: Signs) -> int:
         """Return `Connections.lingering`."""
         monitor = self.monitor
         if not monitor.wait(monitor.has_recovered, DATABASE_TIMEOUT_S):
@@ -124,17 +164,19 @@ class Watch:
                 f"fault. Its logs are in {self.run.folder}."
             )
 
-        def is_over() -> bool:
-            return self._has_exited() or self.load.is_settled(monitor.known_until_ns)
+        def is_over(*, accepts_short_streak: bool = False) -> bool:
+            if self._has_exited():
+                return True
+            is_settled = self.load.is_settled(monitor.known_until_ns)
+            has_recovered = is_settled or (accepts_short_streak and self.load.is_recovered)
+            return signs.are_clear() and has_recovered
 
         timeout_s = self.plan.timeout_s
         if monitor.wait(is_over, min(LINGER_S, timeout_s)) or timeout_s < LINGER_S:
             return 0
         # Without a bad connection in the pool, rare requests need only the shortest streak.
         lingering = self.deployment.address.stranded_connections()
-        monitor.wait(
-            lambda: is_over() or (not lingering and self.load.is_recovered), timeout_s - LINGER_S
-        )
+        monitor.wait(lambda: is_over(accepts_short_streak=not lingering), timeout_s - LINGER_S)
         return lingering
 
     def _has_exited(self) -> bool:

@@ -5,7 +5,7 @@ protocol. Callers test for one with ``isinstance``.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
@@ -133,6 +133,23 @@ class HasWritableFollowers(Protocol):
 
     def make_read_only(self, url: str) -> None:
         """Make a follower reject the writes of new connections. It cannot be promoted afterward."""
+
+
+class ShowsApplication(Protocol):
+    """A local cluster that can be rehearsed. Its servers report what an application has done."""
+
+    def dump(self) -> Iterator[tuple[str, bytes]]:
+        """Yield one snapshot of the leader's database: a table's name, and some rows, one per line.
+
+        Raises:
+            ClusterError: The engine's dump program is missing, or has failed.
+        """
+
+    def rejected_writes(self, url: str) -> int:
+        """Return how many writes this read-only follower has been sent."""
+
+    def canceled_commits(self) -> int:
+        """Return how many commits were canceled while they waited for the quorum; 0 if unknown."""
 
 
 @runtime_checkable

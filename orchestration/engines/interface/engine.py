@@ -176,6 +176,8 @@ class Engine:
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
         read_only_remedy: a sentence on how a pool leaves a follower, for a rehearsal's diagnosis.
         dead_host_settings: what lets a client notice a dead host, likewise.
+        subscription: a regular expression for what a client sends to receive notifications. Its
+            first group matches if the client cancels that instead.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
             values (empty if any is permitted); None if the engine's client checks them itself.
         priority_settings: the values of ``--set`` with which a write waits for the first k
@@ -251,7 +253,8 @@ class Engine:
     app_variables: Mapping[str, str] = field(default_factory=dict)
     has_sql: bool = False
     read_only_remedy: str = "Discard a connection after a read-only error."
-    dead_host_settings: str = "the driver's connect and read timeouts"
+    dead_host_settings: str = "a deadline that closes the connection without canceling the query"
+    subscription: bytes = b""
     url_parameters: Mapping[str, tuple[str, ...]] | None = None
     priority_settings: frozenset[str] = frozenset()
     delays_own_links: bool = False

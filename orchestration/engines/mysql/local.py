@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
+from orchestration.engines.base.dump import read_dump
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
@@ -24,7 +25,7 @@ from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from pathlib import Path
 
     import psutil
@@ -41,6 +42,14 @@ CLIENT_ERROR = re.compile(
     r"(?P<message>.*)",
     re.MULTILINE | re.DOTALL,
 )
+DUMPED_TABLE = re.compile(rb"\n-- Dumping data for table `(.+)`")
+# The servers count no rejected statements, but log every statement that they receive.
+LOGGED_WRITES = """
+SELECT count(*) FROM mysql.general_log
+WHERE command_type IN ('Query', 'Prepare', 'Execute') AND user_host LIKE %s
+  AND CONVERT(LEFT(argument, 1000) USING latin1) REGEXP %s
+"""
+WRITING_STATEMENT = r"(?is)^\s*(/\*.*?\*/\s*)*(insert|update|delete|replace)\s"
 
 
 class LocalSemiSync(SemiSyncQueries, LocalCluster):
@@ -55,6 +64,11 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     server_flags: ClassVar[tuple[str, ...]] = ()
     client_program: ClassVar[str]
     client_options: ClassVar[tuple[str, ...]] = ()
+    dump_program: ClassVar[str]
+    dump_options: ClassVar[tuple[str, ...]] = ()
+    """What a dump needs in order to take no global lock."""
+    read_only: ClassVar[tuple[str, ...]]
+    """Statements after which a replica rejects the writes of our user too."""
     replica: ClassVar[str]
     """The word for a replica in statements."""
     change: ClassVar[str]
@@ -138,6 +152,25 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         command = [*self._client(self.client_program, self.leader_url), *options]
         run_client(command, path, os.environ | self._login, CLIENT_ERROR)
 
+    def make_read_only(self, url: str) -> None:
+        for statement in ("SET GLOBAL log_output = 'TABLE', general_log = ON", *self.read_only):
+            self._ask(url, statement)
+
+    def dump(self) -> Iterator[tuple[str, bytes]]:
+        command = [
+            *self._client(self.dump_program, self.leader_url),
+            *("--single-transaction", "--no-create-info", "--skip-triggers", "--hex-blob"),
+            *("--skip-extended-insert", "--max-allowed-packet=1G", *self.dump_options),
+            LOCAL_DATABASE,
+        ]
+        return read_dump(command, os.environ | self._login, DUMPED_TABLE)
+
+    def rejected_writes(self, url: str) -> int:
+        return int(self._ask(url, LOGGED_WRITES, f"%[{HOST}]", WRITING_STATEMENT)[0][0])
+
+    def canceled_commits(self) -> int:
+        return 0
+
     def _lacks_replica(self) -> bool:
         # A restarted server replicates only after `is_ready` has given it its data.
         with suppress(ClusterError):
@@ -200,10 +233,10 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         Replicating everything from the first write would take longer after each failover.
         """
 
-    def _dump_and_load(self, url: str, dump: str, *options: str) -> None:
+    def _dump_and_load(self, url: str, *options: str) -> None:
         path = self.home / f"{urlsplit(url).port}.sql"
         self.run(
-            *self._client(dump, self.leader_url),
+            *self._client(self.dump_program, self.leader_url),
             *("--single-transaction", *options, f"--result-file={path}"),
             *("--databases", "quorumeter"),
             stdin=None,

@@ -46,7 +46,13 @@ class MariadbQueries(SemiSyncQueries):
 class MariadbCluster(MariadbQueries, LocalSemiSync):
     # Since version 11.4, servers and clients would use TLS, unlike with the other engines.
     server_flags = client_options = ("--skip-ssl",)
-    client_program = "mariadb"
+    client_program, dump_program = "mariadb", "mariadb-dump"
+    # MariaDB has no super_read_only. Before version 10.11, SUPER also overrides read_only.
+    read_only = (
+        "SET GLOBAL read_only = ON",
+        "SET sql_log_bin = 0",
+        "REVOKE READ_ONLY ADMIN, SUPER ON *.* FROM CURRENT_USER",
+    )
     accounts, replica, change = ACCOUNTS, "SLAVE", CHANGE
 
     def _own_options(self) -> dict[str, object]:
@@ -56,12 +62,6 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
             "rpl-semi-sync-slave-kill-conn-timeout": 1,
         }
 
-    def make_read_only(self, url: str) -> None:
-        self._ask(url, "SET GLOBAL read_only = ON")
-        # MariaDB has no super_read_only. Before version 10.11, SUPER also overrides read_only.
-        self._ask(url, "SET sql_log_bin = 0")
-        self._ask(url, "REVOKE READ_ONLY ADMIN, SUPER ON *.* FROM CURRENT_USER")
-
     def _make_database(self) -> None:
         options = ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"]
         if sys.platform == "win32":
@@ -70,7 +70,7 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
         self.run(installer, *options, f"--datadir={self.home / EMPTY}")
 
     def _copy_data(self, url: str) -> None:
-        self._dump_and_load(url, "mariadb-dump", "--master-data", "--gtid")
+        self._dump_and_load(url, "--master-data", "--gtid")
         # Otherwise, once promoted, it would treat a replica at this position as diverged.
         ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
         self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)

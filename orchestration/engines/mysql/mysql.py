@@ -62,6 +62,8 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
     # On Windows, the process that we measure and stop would otherwise only monitor the real server.
     server_flags = ("--no-monitor",) if sys.platform == "win32" else ()
     client_program, client_options = "mysql", ("--get-server-public-key",)
+    dump_program, dump_options = "mysqldump", ("--set-gtid-purged=OFF",)
+    read_only = ("SET GLOBAL super_read_only = ON",)
     accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
 
     def _own_options(self) -> dict[str, object]:
@@ -73,9 +75,6 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
             "performance-schema": "OFF",  # 200 MB
             "secure-file-priv": "NULL",
         }
-
-    def make_read_only(self, url: str) -> None:
-        self._ask(url, "SET GLOBAL super_read_only = ON")
 
     def _make_database(self) -> None:
         folder = self.home / EMPTY
@@ -95,7 +94,7 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
         (folder / "auto.cnf").unlink()  # each server generates its own UUID
 
     def _copy_data(self, url: str) -> None:
-        self._dump_and_load(url, "mysqldump", "--set-gtid-purged=ON")
+        self._dump_and_load(url, "--set-gtid-purged=ON")
 
     def _received(self, url: str, replication: Mapping[str, Any]) -> int:
         sets = replication["Retrieved_Gtid_Set"], replication["Executed_Gtid_Set"]

@@ -156,7 +156,12 @@ POSTGRES: Final = Postgres(
         "Discard a connection after error 25006. With libpq, also set "
         "`target_session_attrs=read-write`."
     ),
-    dead_host_settings="libpq's `tcp_user_timeout` and keepalives, or another driver's timeouts",
+    dead_host_settings=(
+        "`tcp_user_timeout` and keepalives if the driver has them, or else a deadline that closes "
+        "the connection without canceling the query"
+    ),
+    # A statement follows the header of a Query message, the name in a Parse message, or another.
+    subscription=rb"(?is)(?:Q\0\0..|\0|;)\s*(un)?listen\s+(?:[\w*]+|\"[^\"]+\")\s*(?=[;\0])",
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
         too_few="commits block, unless a manager such as Patroni lowers k",

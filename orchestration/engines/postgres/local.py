@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, ClassVar
 from urllib.parse import urlsplit
 
+from orchestration.engines.base.dump import read_dump
 from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
@@ -23,12 +24,12 @@ from orchestration.system import processes
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Callable, Collection, Iterator, Sequence
     from pathlib import Path
 
     import psutil
 
-    from orchestration.engines.interface.status import Promotion
+    from orchestration.engines.interface.status import Node, Promotion
 
 
 USER = "quorumeter"
@@ -52,6 +53,10 @@ PSQL_ERROR = re.compile(
     r"^psql:(?:<stdin>|(?P<file>[^\n]+?)):(?P<line>\d+): (?:ERROR|error|FATAL): (?P<message>.*)",
     re.MULTILINE | re.DOTALL,
 )
+DUMPED_TABLE = re.compile(rb"\nCOPY (.+?) \(.*\) FROM stdin;")
+# In a server's log.
+REJECTED_WRITE = re.compile(rb"ERROR:  cannot execute .* in a read-only transaction")
+CANCELED_COMMIT = re.compile(rb"WARNING:  canceling (the )?wait for synchronous replication")
 
 
 def _end_server(server: psutil.Process) -> None:
@@ -133,6 +138,21 @@ class PostgresCluster(PostgresServers, LocalCluster):
     def run_script(self, path: Path) -> None:
         run_psql(self.program, self.leader_url, self.secret, path)
 
+    def dump(self) -> Iterator[tuple[str, bytes]]:
+        options = ("--data-only", "--load-via-partition-root", "--lock-wait-timeout=30s")
+        command = (self._program("pg_dump"), *options, "--no-password", self.leader_url)
+        return read_dump(command, _client_environment(self.secret), DUMPED_TABLE)
+
+    def rejected_writes(self, url: str) -> int:
+        return sum(self._logged(node, REJECTED_WRITE) for node in self.nodes if node.url == url)
+
+    def canceled_commits(self) -> int:
+        return sum(self._logged(node, CANCELED_COMMIT) for node in self.nodes)
+
+    def _logged(self, node: Node, message: re.Pattern[bytes]) -> int:
+        with self.log_of(node.node_id).open("rb") as log:
+            return sum(1 for line in log if message.search(line))
+
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)
         function = POSITIONS.get(rule, runbook.RECEIVED)
@@ -195,11 +215,16 @@ class PostgresCluster(PostgresServers, LocalCluster):
 def run_psql(server: Path, url: str, password: str, script: Path) -> None:
     """Run a script with the psql that belongs to a server program."""
     psql = tool_of(server, "psql")
-    # Variables such as PGHOSTADDR and PGSERVICE could send the script to another server.
-    environment = {name: text for name, text in os.environ.items() if not name.startswith("PG")}
-    environment |= {"PGPASSWORD": password, "PGCLIENTENCODING": "UTF8", "LC_ALL": "C"}
     options = ("--no-psqlrc", "--no-password", "--set=ON_ERROR_STOP=1", "--file=-")
-    run_client([psql, *options, f"--dbname={url}"], script, environment, PSQL_ERROR)
+    run_client(
+        [psql, *options, f"--dbname={url}"], script, _client_environment(password), PSQL_ERROR
+    )
+
+
+def _client_environment(password: str) -> dict[str, str]:
+    # Variables such as PGHOSTADDR and PGSERVICE could send a client to another server.
+    environment = {name: text for name, text in os.environ.items() if not name.startswith("PG")}
+    return environment | {"PGPASSWORD": password, "PGCLIENTENCODING": "UTF8", "LC_ALL": "C"}
 
 
 def free_shared_memory(servers: LocalCluster, program: Path, folder: Path) -> None:

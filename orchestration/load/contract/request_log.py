@@ -13,6 +13,11 @@ FILE_NAME: Final = "requests.jsonl"
 STEADY_DEMAND_FILE: Final = "steady-demand"
 # An exception in a task is recorded as a failed request of this name.
 TASK_EXCEPTIONS: Final = "(task exceptions)"
+# The key in Locust's ``context`` with which a request names a value that it stores.
+STORED_KEY: Final = "stored"
+MAX_STORED_CHARACTERS: Final = 200
+# A request that has had no response for this long may be hanging.
+OVERDUE_NS: Final = 10**9
 
 Time = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -26,6 +31,7 @@ class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="r
         redirect: where the request was last redirected to: a path, and the names in its query.
         is_setup: whether it was sent from ``on_start`` or ``on_stop``.
         is_checked: whether the locustfile used ``catch_response``.
+        stored: the value that the request names with `STORED_KEY`.
     """
 
     name: str
@@ -36,18 +42,21 @@ class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="r
     redirect: str = ""
     is_setup: bool = False
     is_checked: bool = False
+    stored: str = ""
 
 
 class Waiting(msgspec.Struct, frozen=True, tag="waiting"):
     """By name, when the oldest HTTP request began that had no response at ``end_ns``.
 
-    ``running_users`` is None until all users have been started.
+    ``running_users`` is None until all users have been started. ``overdue`` has, by name, how
+    many requests had been waiting for `OVERDUE_NS`.
     """
 
     end_ns: Time
     since_ns: dict[str, int]
     running_users: int | None = None
     stopped_users: int = 0
+    overdue: dict[str, int] = {}
 
 
 Line = Response | Waiting

@@ -123,6 +123,7 @@ class ObserverHooks:
         response_time: float | None = None,
         exception: object = None,
         response: object = None,
+        context: object = None,
         **_: object,
     ) -> None:
         label = request_name(request_type, name)
@@ -134,15 +135,20 @@ class ObserverHooks:
             return
         else:
             self._has_succeeded = True
-        self._record(label, response_time or 0.0, error, response)
+        self._record(label, response_time or 0.0, error, response, context)
 
     def _record(
-        self, name: str, response_ms: float, error: str | None, response: object = None
+        self,
+        name: str,
+        response_ms: float,
+        error: str | None,
+        response: object = None,
+        context: object = None,
     ) -> None:
         if self._observer is not None:
             self._observer.record(name, response_ms, error)
         if self._logger is not None:
-            self._logger.record(name, response_ms, error, response)
+            self._logger.record(name, response_ms, error, response, context)
 
     def _on_user_error(self, user_instance: object, exception: Exception, **_: object) -> None:
         if isinstance(exception, InterruptTaskSet | RescheduleTask):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import traceback
+from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, urlsplit
@@ -14,7 +15,10 @@ import psutil
 
 from orchestration.load.contract.request_log import (
     FILE_NAME,
+    MAX_STORED_CHARACTERS,
+    OVERDUE_NS,
     STEADY_DEMAND_FILE,
+    STORED_KEY,
     Line,
     Response,
     Waiting,
@@ -56,7 +60,14 @@ class RequestLogger:
         self._users, self._started_users = users, started
         self._responses, self._started_ns = 0, now_ns()
 
-    def record(self, name: str, response_ms: float, error: str | None, response: object) -> None:
+    def record(
+        self,
+        name: str,
+        response_ms: float,
+        error: str | None,
+        response: object,
+        context: object = None,
+    ) -> None:
         """Records a request that the calling user has just finished."""
         end_ns = clock_ns() - self._origin_ns
         user = gevent.getcurrent()
@@ -74,6 +85,7 @@ class RequestLogger:
             redirect=_redirect_of(response),
             is_setup=bool(callers & {"on_start", "on_stop"}),
             is_checked=response is not None and has_client_returned,
+            stored=_stored_value(context),
         )
         self._write(line)
         self._responses += 1
@@ -94,12 +106,17 @@ class RequestLogger:
                     request_name(method, name): start_ns + to_log_clock_ns
                     for start_ns, method, name in reversed(in_flight.values())
                 }
+                overdue = Counter(
+                    request_name(method, name)
+                    for start_ns, method, name in in_flight.values()
+                    if now_ns() - start_ns > OVERDUE_NS
+                )
                 if self._users is None:
-                    self._write(Waiting(end_ns, since_ns))
+                    self._write(Waiting(end_ns, since_ns, overdue=overdue))
                 else:
                     running = len(self._users)
                     stopped = max(self._started_users - running, 0)
-                    self._write(Waiting(end_ns, since_ns, running, stopped))
+                    self._write(Waiting(end_ns, since_ns, running, stopped, overdue))
                     self._steer_demand(self._users)
                 self._file.flush()
                 gevent.sleep(TICK_S)
@@ -120,6 +137,14 @@ class RequestLogger:
     def _write(self, line: Line) -> None:
         if not self._file.closed:
             self._file.write(msgspec.json.encode(line) + b"\n")
+
+
+def _stored_value(context: object) -> str:
+    value = context.get(STORED_KEY) if isinstance(context, dict) else None
+    if value is None:
+        return ""
+    # JSON cannot hold a lone surrogate.
+    return str(value)[:MAX_STORED_CHARACTERS].encode(errors="replace").decode()
 
 
 def _redirect_of(response: Any) -> str:

@@ -5,12 +5,20 @@
 - ``split`` is careful, and has a second pool for reads.
 - ``fragile`` exits at the first error.
 - ``elsewhere`` ignores DATABASE_URL.
+- ``late`` is naive, and responds before it stores an order.
+- ``retrying`` is careful, and repeats a write until it succeeds.
+- ``deleting`` is careful, and deletes every fifth order again.
+- ``queue`` is careful, and leaves each order to a ``worker``, which it replaces every two seconds.
+- ``unwatched-queue`` starts one ``mortal-worker``, which exits at its first error.
 
-The log gets the time of each order that succeeded.
+The log gets the time of each order that succeeded. LOG.lost gets the values that ``late`` could not
+store, and LOG.twice those that ``retrying`` found twice.
 """
 
 import os
+import subprocess
 import sys
+import threading
 import time
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -21,7 +29,7 @@ import psycopg
 import pymysql
 
 STYLE, PORT, LOG = sys.argv[1:]
-IS_CAREFUL = STYLE in {"careful", "split"}
+IS_CAREFUL = STYLE not in {"naive", "fragile", "elsewhere", "late"}
 READ_ONLY = {"25006", 1290}
 
 
@@ -47,15 +55,15 @@ class Pool:
         for _ in range(4):
             self._idle.put(None)
 
-    def execute(self, statement):
-        """Return whether the statement worked."""
+    def execute(self, statement, *values):
+        """Return the statement's cursor if it worked."""
         connection = self._idle.get()
         try:
             connection = connection or connect()
-            connection.cursor().execute(statement)
+            (cursor := connection.cursor()).execute(statement, values)
         except (psycopg.Error, pymysql.Error) as error:
             sys.stderr.write(f"{error}\n")
-            if STYLE == "fragile":
+            if STYLE in {"fragile", "mortal-worker"}:
                 os._exit(7)
             is_read_only = (
                 getattr(error, "sqlstate", None) in READ_ONLY or error.args[0] in READ_ONLY
@@ -64,28 +72,51 @@ class Pool:
                 with suppress(pymysql.Error):
                     connection.close()
                 connection = None
-            return False
+            return None
         finally:
             self._idle.put(connection)
-        return True
+        return cursor
 
 
 WRITES = Pool()
 READS = Pool() if STYLE == "split" else WRITES
 
 
+def log(suffix, text):
+    with Path(LOG + suffix).open("a") as file:
+        file.write(f"{text}\n")
+
+
+def store(note):
+    table = "jobs" if STYLE.endswith("queue") else "orders"
+    insert = f"INSERT INTO {table} VALUES (%s)"  # noqa: S608 - one of two names
+    has_worked = WRITES.execute(insert, note)
+    if STYLE == "retrying" and not has_worked:
+        while not (has_worked := WRITES.execute(insert, note)):
+            time.sleep(0.2)
+        if WRITES.execute("SELECT 1 FROM orders WHERE note = %s", note).rowcount > 1:
+            log(".twice", note)
+    if STYLE == "deleting" and int(note, 16) % 5 == 0:
+        WRITES.execute("DELETE FROM orders WHERE note = %s", note)
+    return has_worked
+
+
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        self._serve(READS, "SELECT 1")
+        self._respond(STYLE == "elsewhere" or READS.execute("SELECT 1"))
 
     def do_POST(self):
-        if self._serve(WRITES, "INSERT INTO orders VALUES (1)"):
-            with Path(LOG).open("a") as log:
-                log.write(f"{time.time()}\n")
+        note = self.path.partition("?")[2]
+        if STYLE == "late":
+            self._respond(has_worked=True)
+            if not store(note):
+                log(".lost", note)
+        elif self._respond(STYLE == "elsewhere" or store(note)):
+            log("", time.time())
 
-    def _serve(self, pool, statement):
-        has_worked = STYLE == "elsewhere" or pool.execute(statement)
+    def _respond(self, has_worked):
         self.send_response_only(200 if has_worked else 500)
+        self.send_header("Content-Length", "0")
         self.end_headers()
         return has_worked
 
@@ -94,5 +125,29 @@ class Server(ThreadingHTTPServer):
     request_queue_size = 200
 
 
+def work(seconds):
+    end_s = time.monotonic() + seconds
+    while time.monotonic() < end_s:
+        move = "WITH done AS (DELETE FROM jobs RETURNING note) INSERT INTO orders TABLE done"
+        WRITES.execute(move)
+        time.sleep(0.2)
+
+
+def run_worker(style):
+    subprocess.run([sys.executable, "-P", __file__, style, PORT, LOG], check=False)
+
+
+def replace_workers():
+    while True:
+        run_worker("worker")
+
+
 sys.stderr.write(f"starting as {STYLE}\n")
+if STYLE.endswith("worker"):
+    work(2 if STYLE == "worker" else 3600)
+    sys.exit()
+if STYLE == "queue":
+    threading.Thread(target=replace_workers, daemon=True).start()
+if STYLE == "unwatched-queue":
+    threading.Thread(target=run_worker, args=["mortal-worker"], daemon=True).start()
 Server(("127.0.0.1", int(PORT)), Handler).serve_forever()

@@ -11,6 +11,8 @@ from orchestration.system.network import HOST, free_ports
 from tests.cluster.tool import Tool, run_folder
 
 LOCUSTFILE = """
+from uuid import uuid4
+
 from locust import HttpUser, between, task
 
 class Customer(HttpUser):
@@ -22,20 +24,22 @@ class Customer(HttpUser):
     @task
     def shop(self):
         self.client.get("/stock")
-        self.client.post("/orders")
+        note = uuid4().hex
+        self.client.post(f"/orders?{note}", name="/orders", context={"stored": note})
 """
+SCHEMA = "CREATE TABLE orders (note text); CREATE TABLE jobs (note text);"
 
 
 class Rehearsal:
-    def __init__(self, folder, style, *options, schema="CREATE TABLE orders (item integer);"):
+    def __init__(self, folder, style, *options, schema=SCHEMA, users=LOCUSTFILE):
         self.tool, self.out, self._log = Tool(folder), folder / "out", folder / "orders.log"
-        (folder / "users.py").write_text(LOCUSTFILE)
+        (folder / "users.py").write_text(users)
         (folder / "schema.sql").write_text(schema)
         (port,) = free_ports(1)
         program = Path(__file__).with_name("pooled_app.py")
         app = shell.join([sys.executable, "-P", str(program), style, str(port), str(self._log)])
         self.arguments = [
-            *("drill", "--app", app, "-f", folder / "users.py", "-H", f"http://{HOST}:{port}"),
+            *("rehearse", "--app", app, "-f", folder / "users.py", "-H", f"http://{HOST}:{port}"),
             *("--init", folder / "schema.sql", "--out", self.out),
             *("--users=5", "--rate=20", "--settle=2s", *options),
         ]
@@ -56,6 +60,13 @@ class Rehearsal:
     def faults(self):
         summary = json.loads((run_folder(self.out) / "summary.json").read_text())
         return {result["fault"]: result for result in summary["faults"]}
+
+    def own_values(self, fate):
+        """The values that the application has logged as "lost" or "twice", and Locust as stored."""
+        (log,) = self.out.glob("*/2*/faults/*/application/requests.jsonl")
+        lines = map(json.loads, log.read_text().splitlines())
+        acknowledged = {line.get("stored") for line in lines if "error" not in line}
+        return acknowledged & {*Path(f"{self._log}.{fate}").read_text().split()}
 
     def own_downtime_s(self, fault):
         """The longest gap between two orders in the application's log, during a fault's drill."""

@@ -10,6 +10,8 @@ def test_pool_that_stays_on_a_read_only_server_fails(require_server, tmp_path):
     assert "every `POST /orders` fails" in output
     assert "4 connections stayed on the read-only server" in output
     assert rehearsal.faults["read-only"]["drill"]["failovers"] == 1
+    assert rehearsal.faults["read-only"]["rejected_writes"] > 1
+    assert rehearsal.faults["read-only"]["app_lost"] == 0
 
 
 def test_application_with_another_database_is_stopped_before_any_fault(require_server, tmp_path):

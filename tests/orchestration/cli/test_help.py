@@ -11,7 +11,7 @@ import click
 import pytest
 
 from orchestration import shell
-from orchestration.cli import cluster, drill, faults, runs, sweep
+from orchestration.cli import cluster, drill, faults, rehearse, runs, sweep
 from orchestration.cli.cluster_options import EXISTING_CLUSTER
 from orchestration.cli.command import Command
 from orchestration.cli.main import SECTIONS, cli, run
@@ -77,7 +77,7 @@ def test_commands_are_listed_in_sections_with_a_whole_summary_on_one_line(output
 
 
 def test_every_defined_command_is_in_a_section():
-    modules = (cluster, drill, faults, runs, sweep)
+    modules = (cluster, drill, faults, rehearse, runs, sweep)
     values = [value for module in modules for value in vars(module).values()]
     assert {value for value in values if isinstance(value, Command)} == {*cli.commands.values()}
 

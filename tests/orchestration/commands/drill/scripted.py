@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from orchestration.cli.drill import _parse_requirements
+from orchestration.cli.drill_options import _parse_requirements
 from orchestration.commands.drill import records
 from orchestration.load.contract.request_log import Response
 

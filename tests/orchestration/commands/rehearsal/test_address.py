@@ -12,6 +12,7 @@ import pytest
 
 from orchestration.commands.rehearsal import address
 from orchestration.commands.rehearsal.address import StableAddress
+from orchestration.engines.postgres import POSTGRES
 from orchestration.system.network import HOST
 from tests.cluster.nodes import wait_until
 
@@ -23,7 +24,7 @@ class Network:
     def __init__(self, stack):
         self._keep = stack.enter_context
         self.old, self.new = (self._keep(socket.create_server((HOST, 0))) for _ in range(2))
-        self.address = self._keep(StableAddress(self.old.getsockname()[1]))
+        self.address = self._keep(StableAddress(self.old.getsockname()[1], POSTGRES.subscription))
 
     def client(self, timeout_s=TIMEOUT_S):
         return self._keep(socket.create_connection((HOST, self.address.port), timeout_s))
@@ -116,3 +117,35 @@ def test_silence_needs_no_root():
         f"{become_nobody}assert silence.is_supported()"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_only_one_response_is_cut_and_none_of_a_login(network):
+    busy, new = network.connect(network.old), network.connect(network.old)
+    assert_connected(*busy)
+    network.address.cut_next_response(2)
+    assert_connected(*new)
+    client, server = busy
+    client.sendall(b"?")
+    server.sendall(server.recv(1))
+    wait_until(lambda: network.address.has_cut, "a response is dropped")
+    assert_connected(*new)
+    server.close()
+    assert client.recv(1) == b""
+
+
+@pytest.mark.parametrize(
+    ("sent", "is_listening"),
+    [
+        (b"Q\0\0\0\x11LISTEN notes\0", True),
+        (b'P\0\0\0\x19name\0listen "a b"\0\0\0', True),
+        (b"Q\0\0\0\x1dLISTEN notes; UNLISTEN *;\0", False),
+        (b"Q\0\0\0\x29INSERT INTO notes VALUES ('listen closely')\0", False),
+    ],
+)
+def test_listener_counts_only_on_the_current_server(network, sent, is_listening):
+    client, server = network.connect(network.old)
+    client.sendall(sent)
+    assert server.recv(len(sent))
+    assert network.address.has_listener() == is_listening
+    network.fail_over()
+    assert not network.address.has_listener()

@@ -35,6 +35,7 @@ def in_project(tmp_path, monkeypatch):
         ([*APP, "--faults=crash,flood"], "one or more of crash, read-only"),
         ([*APP, "--k=2", "--followers=2"], "requires 3 standbys"),
         ([*APP, "--engine=mariadb", "--k=2"], "at most 1 replica"),
+        (["http://127.0.0.1:1", "--require=app_lost=0"], "never searches your own database"),
         ([*APP, "--timeout=2s"], "shorter than --settle"),
     ],
 )
@@ -42,6 +43,29 @@ def test_wrong_arguments_are_refused(arguments, message, capsys):
     assert run(["drill", *arguments]) == 64
     assert message in capsys.readouterr().err
     assert not Path("reports").exists()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["-f", "users.py"], "--app is missing"),
+        ([*APP, "--require=stale<1%"], "applies only to `quorumeter drill`"),
+        ([*APP, "--fault-duration=1s"], "--fault-duration"),
+    ],
+)
+def test_rehearse_refuses_wrong_arguments(arguments, message, capsys):
+    assert run(["rehearse", *arguments]) == 64
+    assert message in capsys.readouterr().err
+
+
+def test_rehearse_has_the_plan_of_a_drill_without_url(capsys):
+    options = (f"--host=http://{HOST}:1", "--fault-duration=20s", "--require=app_lost=0")
+    plans = []
+    for command in ("rehearse", "drill"):
+        assert run([command, *APP, *options, "--dry-run", "--json"]) == 0
+        plans.append(json.loads(capsys.readouterr().out))
+    assert plans[0] == plans[1]
+    assert plans[0]["plan"]["fault_s"] == 20
 
 
 @pytest.mark.parametrize(("k", "followers"), [(0, 2), (1, 2), (3, 4)])

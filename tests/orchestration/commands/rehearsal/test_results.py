@@ -1,6 +1,8 @@
 """The results, reports and comparisons of simulated rehearsals."""
 
 import json
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
@@ -10,8 +12,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from orchestration.cli.drill_options import _parse_requirements
 from orchestration.cli.main import run
 from orchestration.commands.rehearsal import records, report, results, sentences
+from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.load.contract.request_log import Response
 from orchestration.runner.index import find_runs
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
@@ -28,9 +32,19 @@ class Behavior(NamedTuple):
     stranded: int = 0
     exit_code: int | None = None
     lost_s: float = 0
+    before: int = 4
+    record: Mapping = MappingProxyType({})
 
 
 STUCK = Behavior(FOREVER_S, stranded=4)
+
+
+def storing(lost=0, duplicates=0, obstacle=None, **behavior):
+    writes = {"request": "POST /orders", "acknowledged": 200, "met_fault": 9, "obstacle": obstacle}
+    if not obstacle:
+        writes |= {"lost": lost, "duplicates": duplicates, "tables": ["orders"]}
+        writes |= {"lost_values": ["first"] * lost, "duplicated_values": ["second"] * duplicates}
+    return Behavior(record={"writes": [writes]}, **behavior)
 
 
 def save(folder, behaviors, require=""):
@@ -40,13 +54,15 @@ def save(folder, behaviors, require=""):
             continue
         incident = Incident(phases=(("refused", 5),), steady_s=25, lost_s=behavior.lost_s)
         simulation = Simulation([incident], rate=10, warmup_s=5)
-        drill = simulation.save(records.folder_of(folder, fault), require=require)
+        of_drill = "" if require.startswith(WRITE_QUANTITIES) else require
+        drill = simulation.save(records.folder_of(folder, fault), require=of_drill)
         add_application(drill, {"POST /orders": (5, 5 + behavior.down_s)})
         (drill.folder / "manifest.json").unlink()
         record = {
             "drill": drill.manifest,
-            "connections": {"before": 4, "during": 4, **behavior._asdict()},
+            "connections": {"during": 4, **behavior._replace(record=None)._asdict()},
             "app_exit_code": behavior.exit_code,
+            **behavior.record,
         }
         (drill.folder / records.FAULT_FILE).write_bytes(msgspec.json.encode(record))
     manifest = {
@@ -66,6 +82,9 @@ def save(folder, behaviors, require=""):
             "rate_per_s": 10,
             "settle_s": 10,
             "timeout_s": 25,
+            "requirements": msgspec.to_builtins(_parse_requirements(require, ""))
+            if require
+            else [],
         },
     }
     folder.mkdir(parents=True, exist_ok=True)
@@ -87,6 +106,32 @@ def save(folder, behaviors, require=""):
         (Behavior(28), ("inconclusive", None, 2), "not seen to recover"),
         (Behavior(0), ("inconclusive", None, 2), "No request failed or slowed"),
         (Behavior(lost_s=1), ("recovered", None, 1), "lost 10 acknowledged writes"),
+        (Behavior(), ("recovered", None, 0), "writes were not checked"),
+        (storing(lost=1), ("recovered", None, 1), "did not reach `orders`, such as `first`"),
+        (storing(duplicates=2), ("recovered", None, 1), "The application stored 2 writes twice"),
+        (storing(obstacle="not-kept"), ("recovered", None, 0), "cannot be checked"),
+        (
+            Behavior(stranded=1, record={"rejected_writes": 9}),
+            ("not-recovered", "stayed-read-only", 99),
+            "error 25006",
+        ),
+        (
+            Behavior(stranded=1, record={"rejected_writes": 1}),
+            ("recovered", "stayed-read-only", 0),
+            "but 1 connection stayed",
+        ),
+        (
+            Behavior(record={"exited_processes": ["./worker"]}),
+            ("exited", "exited", 99),
+            "`./worker` exited",
+        ),
+        (
+            Behavior(record={"has_stopped_listening": True}),
+            ("not-recovered", "other", 99),
+            "did not recover",
+        ),
+        (Behavior(record={"canceled_commits": 15}), ("recovered", None, 0), "canceled 15 commits"),
+        (Behavior(1), ("inconclusive", None, 2), "while the database could not commit"),
         (None, ("not-tested", None, 2), "inconclusive"),
     ],
 )
@@ -112,7 +157,66 @@ def test_table_says_what_still_fails(tmp_path, share, down_s, text):
     kind = replace(kind, failing_share=share, downtime_at_least_s=down_s)
     application = replace(result.application, kinds=[kind])
     result = replace(result, drill=replace(result.drill, application=application))
-    assert sentences.application_downtime(result) == f"did not recover: {text}"
+    assert sentences.application_downtime(result) == f"did not recover within 25 s: {text}"
+
+
+@pytest.mark.parametrize(
+    ("behavior", "require", "exit_code"),
+    [
+        (storing(), "app_lost=0 and app_duplicates=0", 0),
+        (storing(lost=2), "app_lost<=2", 0),
+        (storing(lost=3), "app_lost<=2", 1),
+        (storing(duplicates=1), "app_lost<=2", 1),
+        (storing(duplicates=1), "app_duplicates<5", 0),
+        (storing(obstacle="short"), "app_lost=0", 2),
+        (Behavior(), "app_lost=0", 2),
+    ],
+)
+def test_only_a_requirement_permits_wrong_writes(tmp_path, behavior, require, exit_code):
+    assert run(["report", str(save(tmp_path, {"crash": behavior}, require))]) == exit_code
+    failures = ET.parse(tmp_path / "junit.xml").findall(".//failure")  # noqa: S314 - our own file
+    assert bool(failures) == (exit_code == 1)
+
+
+def test_good_responses_meet_no_limit_while_writes_are_rejected(tmp_path):
+    behavior = Behavior(stranded=1, record={"rejected_writes": 9})
+    (result,) = results.read(save(tmp_path, {"read-only": behavior}, "app_downtime<9s")).faults
+    assert [test.result for test in result.requirements] == ["unknown"]
+
+
+def test_dead_host_without_a_connection_has_tested_nothing(tmp_path):
+    summary = results.read(
+        save(tmp_path, dict.fromkeys(("crash", "dead-host"), Behavior(before=0)))
+    )
+    assert [result.outcome for result in summary.faults] == ["recovered", "inconclusive"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "behavior", "expected"),
+    [
+        ({"is_checked": True}, Behavior(1), ("recovered", False, True)),
+        ({"stored": "value"}, storing(down_s=1), ("recovered", False, False)),
+        ({"stored": "value"}, storing(obstacle="short", down_s=1), ("inconclusive", True, False)),
+    ],
+)
+def test_writes_that_succeed_during_the_outage(tmp_path, fields, behavior, expected):
+    (log,) = save(tmp_path, {"crash": behavior}).rglob("requests.jsonl")
+    lines = [json.loads(line) | fields for line in log.read_text().splitlines()]
+    log.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    (result,) = results.read(tmp_path).faults
+    assert (result.outcome, result.unproven_writes > 0, result.exempt_writes > 0) == expected
+
+
+def test_one_late_error_is_no_failure_to_recover(tmp_path):
+    (log,) = save(tmp_path, {"crash": Behavior()}).rglob("requests.jsonl")
+    lines = [json.loads(line) for line in log.read_text().splitlines()]
+    end_ns = ns(results.read(tmp_path).faults[0].drill.duration_s - 1)
+    late = next(line for line in lines if line["end_ns"] > end_ns and "name" in line)
+    late["error"] = "RemoteDisconnected"
+    log.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    summary = results.read(tmp_path)
+    assert summary.faults[0].outcome == "inconclusive"
+    assert "RemoteDisconnected" in str(report.document(records.read(tmp_path), summary).warnings)
 
 
 def test_report_has_a_timeline_and_test_cases_per_fault_and_is_listed_once(tmp_path):
@@ -123,7 +227,7 @@ def test_report_has_a_timeline_and_test_cases_per_fault_and_is_listed_once(tmp_p
     cases = ET.parse(folder / "junit.xml").iter("testcase")  # noqa: S314 - our own file
     assert [(case.get("classname").split(".")[-1], [e.tag for e in case]) for case in cases] == [
         *[("crash", []), ("crash", []), ("read-only", [])],
-        *[("read-only", ["failure"]), ("dead-host", ["error"])],
+        *[("read-only", ["failure"]), ("dead-host", ["error"]), ("dead-host", ["error"])],
     ]
     (listed,) = find_runs(tmp_path)
     assert (listed.kind, listed.verdict, listed.tone) == ("rehearsal", "breached", "bad")
@@ -146,6 +250,10 @@ def test_damaged_file_is_reported(tmp_path, capsys):
         (STUCK, Behavior(), ("better", 0)),
         (STUCK, STUCK, ("similar", 0)),
         (STUCK, Behavior(lost_s=1), ("worse", 99)),
+        (storing(), storing(lost=1), ("worse", 99)),
+        (storing(duplicates=1), storing(), ("better", 0)),
+        (Behavior(), storing(lost=1), ("unknown", 2)),
+        (storing(), Behavior(), ("unknown", 2)),
         (STUCK, None, ("unknown", 2)),
     ],
 )

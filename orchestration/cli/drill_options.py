@@ -1,0 +1,91 @@
+"""The options that `drill` and `rehearse` share."""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from orchestration.cli import options
+from orchestration.cli.command import Option
+from orchestration.cli.options import Parsed
+from orchestration.config import limits
+from orchestration.config.custom_workload import CustomRequest
+from orchestration.config.rehearsal import WRITE_QUANTITIES
+from orchestration.config.request import LOCUST_USERS
+from orchestration.config.requirements import Requirement, parse_requirements
+from orchestration.config.thresholds import TIME, QuantityUnits
+from orchestration.errors import UsageError
+
+_EXAMPLE: Final = "downtime<30s and lost=0"
+_COUNT: Final = QuantityUnits("", {"": 1.0})
+_TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})
+READER_QUANTITIES: Final = {"stale": QuantityUnits("%", {"%": 1.0}, 100.0), "visible": _TIME}
+APPLICATION_QUANTITIES: Final = {"app_downtime": _TIME, "app_errors": _COUNT}
+_QUANTITIES: Final = {
+    "downtime": _TIME,
+    "lost": _COUNT,
+    "rpo": _TIME,
+    "rto": _TIME,
+    **dict.fromkeys(WRITE_QUANTITIES, _COUNT),
+}
+
+rate = Option(
+    "--rate",
+    "rate_per_s",
+    type=Parsed("PER_S", limits.real(1.0, 500.0, "writes per second").parse),
+    default="50",
+    help="The command's own writes per second. Default: 50.",
+)
+OF_APPLICATION: Final = (
+    Option(
+        "--locustfile",
+        "-f",
+        type=click.Path(path_type=Path),
+        metavar="FILE",
+        help="Run the users of this locustfile, folder or comma-separated list during the "
+        "drill, and measure the downtime of each request.",
+    ),
+    options.host,
+    Option(
+        "--users",
+        "-u",
+        type=Parsed("N", limits.USERS.parse),
+        help=f"Number of Locust users. Default: {LOCUST_USERS}.",
+    ),
+    Option(
+        "--spawn-rate",
+        "-r",
+        type=Parsed("PER_S", limits.real(0.01, 100_000.0, "users per second").parse),
+        help="Users to start per second, before the failover. Default: all at once.",
+    ),
+    options.locust_options,
+)
+
+
+def require(example: str) -> Option:
+    return Option(
+        "--require",
+        "requirements",
+        multiple=True,
+        type=Parsed("TEXT", _parse_requirements),
+        help=f"Limits on the quantities below, such as '{example}'. Can be repeated.",
+    )
+
+
+def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
+    quantities = _QUANTITIES | APPLICATION_QUANTITIES | READER_QUANTITIES
+    requirements = (*parse_requirements(text, name, quantities, _EXAMPLE),)
+    for requirement in requirements:
+        if requirement.comparison.startswith(">"):
+            raise UsageError(f"{name} {requirement.text!r} must be an upper bound. Use < or <=.")
+    return tuple(
+        replace(bound, quantity="downtime") if bound.quantity == "rto" else bound
+        for bound in requirements
+    )
+
+
+def take_workload(chosen: dict[str, Any]) -> CustomRequest:
+    """Remove the options that describe the locustfile from ``chosen``, and return them."""
+    names = ("locustfile", "host", "locust_options", "init_file")
+    return CustomRequest(**{name: chosen.pop(name) for name in names})

@@ -1,0 +1,188 @@
+"""The command `rehearse`."""
+# ruff: noqa: PLC0415 - late imports keep --help fast, as in main
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from orchestration.cli import cluster_options, drill_options, options
+from orchestration.cli.command import Option, command
+from orchestration.cli.options import Parsed
+from orchestration.config import limits, rehearsal
+from orchestration.config.cluster import parse_engine
+from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
+from orchestration.errors import UsageError
+from orchestration.text import series
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from orchestration.commands.rehearsal.records import RehearsalPlan
+    from orchestration.config.cluster import ClusterRequest
+    from orchestration.config.custom_workload import CustomRequest
+    from orchestration.engines.interface.spec import ClusterSpec
+    from orchestration.runner.output import OutputOptions
+
+_QUORUM: Final = cluster_options.quorum("Write quorum. Default: 1.")
+OF_REHEARSAL: Final = (
+    options.app,
+    Option(
+        "--faults",
+        type=Parsed("LIST", rehearsal.parse_faults),
+        help="Faults to cause, separated by commas; see the list below. Default: all.",
+    ),
+    Option(
+        "--fault-duration",
+        "fault_s",
+        type=Parsed("TIME", limits.duration(3.0, 600.0).parse),
+        help="How long each fault lasts. Use the time that your own failovers take. Default: 5s.",
+    ),
+    Option(
+        "--init",
+        "init_file",
+        type=options.FILE,
+        metavar="FILE",
+        help="SQL file that prepares each new database, before the application starts.",
+    ),
+    Option(
+        "--engine",
+        type=Parsed("NAME", parse_engine, choices=rehearsal.ENGINES),
+        help=f"Database: {series(rehearsal.ENGINES, 'or')}. Default: {rehearsal.ENGINES[0]}.",
+    ),
+    _QUORUM,
+    *cluster_options.layout(followers="k + 1, and at least 2", delay="0"),
+    *(
+        option
+        for option in cluster_options.cluster_group(_QUORUM)
+        if option.name in {"acks", "scenario", "settings"}
+    ),
+)
+
+
+@command(
+    examples={
+        'quorumeter rehearse --app "npm start" -f users.py -H http://127.0.0.1:3000': (
+            "Rehearse your application through five faults, on a local PostgreSQL."
+        ),
+    },
+    groups={
+        "Rehearsal": OF_REHEARSAL,
+        "Load": drill_options.OF_APPLICATION,
+        "Measurement": (
+            Option(
+                "--settle",
+                "settle_s",
+                type=Parsed("TIME", limits.duration(1.0, 3_600.0).parse),
+                help="How long the application must work before it counts as recovered. "
+                "Default: 5s.",
+            ),
+            Option(
+                "--timeout",
+                "timeout_s",
+                type=Parsed("TIME", limits.duration(1.0, 86_400.0).parse),
+                help="How long the application has to recover, and then to store the writes that "
+                "are missing. Default: 30s.",
+            ),
+            drill_options.rate,
+            drill_options.require("app_downtime<15s and app_lost=0"),
+        ),
+        "Output": (options.dry_run, options.out, options.label, options.json, options.quiet),
+    },
+    terms={
+        "Faults": {str(name): text for name, text in rehearsal.MEANINGS.items()},
+        "Quantities of --require, for each fault": {
+            "app_downtime": "Longest downtime of a request of the application.",
+            "app_errors": "Number of the application's requests that failed.",
+            "app_lost": "Number of the application's acknowledged writes that were lost.",
+            "app_duplicates": "Number of those writes that were stored twice.",
+            "downtime, lost, rpo": "As for a drill, measured with the rehearsal's own writes.",
+        },
+    },
+)
+@cluster_options.with_cluster
+def rehearse(
+    out: Path | None,
+    cluster: ClusterRequest,
+    *,
+    label: str,
+    is_dry_run: bool,
+    is_json: bool,
+    is_quiet: bool,
+    **chosen: Any,
+) -> int:
+    """Test your application in failovers of a local database.
+
+    For each fault, the command starts a new cluster and your application (--app), and sends it the
+    requests of a locustfile (-f). If a request names a unique value with context={"stored": value},
+    the command searches the database for that value after the fault.
+
+    The command exits with code 1 if writes were lost or duplicated, unless a requirement permits
+    that. It exits with 99 if the application does not recover or another requirement is not met,
+    and with 2 if a fault is inconclusive.
+    """
+    from orchestration.runner.output import OutputOptions
+
+    chosen["requirements"] = sum(chosen["requirements"], ())
+    if chosen["app"] is None:
+        raise UsageError("--app is missing. Pass the command that starts your application.")
+    for requirement in chosen["requirements"]:
+        if requirement.quantity in drill_options.READER_QUANTITIES:
+            raise UsageError(f"--require {requirement.text!r} applies only to `quorumeter drill`.")
+    output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
+    return run_rehearsal(cluster, chosen, out, output, label=label, is_dry_run=is_dry_run)
+
+
+def run_rehearsal(
+    cluster: ClusterRequest,
+    chosen: dict[str, Any],
+    out: Path | None,
+    output: OutputOptions,
+    *,
+    label: str,
+    is_dry_run: bool,
+) -> int:
+    from orchestration.commands.rehearsal import command as rehearsal_command
+
+    plan, spec = _plan(cluster, drill_options.take_workload(chosen), chosen)
+    return rehearsal_command.rehearse(
+        plan, spec, out or DEFAULT_OUT, output, label=label, is_dry_run=is_dry_run
+    )
+
+
+def _plan(
+    cluster: ClusterRequest, custom: CustomRequest, chosen: dict[str, Any]
+) -> tuple[RehearsalPlan, ClusterSpec]:
+    from orchestration.commands.drill.application import read_workload
+    from orchestration.commands.rehearsal.records import RehearsalPlan
+    from orchestration.config.application import listening_address
+    from orchestration.runner.custom import with_digests
+
+    if custom.locustfile is None:
+        raise UsageError("--app requires -f with a locustfile that sends it requests.")
+    k = 1 if chosen["quorum"] is None else chosen["quorum"]
+    faults = chosen["faults"] or (*rehearsal.MEANINGS,)
+    users = chosen["users"] or LOCUST_USERS
+    settle_s, timeout_s = chosen["settle_s"] or 5.0, chosen["timeout_s"] or 30.0
+    if timeout_s < settle_s:
+        raise UsageError(
+            "--timeout is shorter than --settle, so no recovery could be confirmed. Raise "
+            "--timeout, or lower --settle."
+        )
+    spec = rehearsal.choose_cluster(cluster_options.one_cluster(cluster), k, faults)
+    workload = read_workload(custom.locustfile, custom, replace(cluster, engine=spec.engine), users)
+    listening_address(workload.host)
+    plan = RehearsalPlan(
+        app=chosen["app"],
+        workload=with_digests(workload, custom.init_file),
+        k=k,
+        faults=faults,
+        users=users,
+        spawn_rate=chosen["spawn_rate"],
+        rate_per_s=chosen["rate_per_s"],
+        settle_s=settle_s,
+        timeout_s=timeout_s,
+        requirements=chosen["requirements"],
+        fault_s=chosen["fault_s"] or 5.0,
+    )
+    return plan, spec

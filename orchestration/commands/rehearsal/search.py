@@ -1,0 +1,72 @@
+"""Counts the rows of a dump that contain each of many values, in one pass; pure.
+
+A value is recognized by its *core*: its longest run of letters and digits, without regard to case
+and hyphens. That survives a ``uuid`` column, JSON and the quoting of a dump. A binary column is
+dumped in hexadecimal, so that form of the value is searched too.
+
+A dump can have gigabytes, so NumPy reads it as words of 8 bytes. A text of `MIN_CORE` bytes covers
+a whole word within its first 15, and Python looks only at the words that occur there in some value.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+MIN_CORE: Final = 16
+_WORD_BYTES: Final = 8
+_HASH_BITS: Final = 22
+_HASH_FACTOR: Final = np.uint64(0x9E3779B97F4A7C15)
+
+Found = dict[str, Counter[str]]
+"""By table, how many of its rows contain each value."""
+
+
+def core_of(value: str) -> bytes:
+    return max(re.findall(rb"[a-z0-9]+", _plain(value.encode())), key=len, default=b"")
+
+
+def search(values: Collection[str], dump: Iterable[tuple[str, bytes]]) -> Found:
+    """The cores of the values must be distinct, and at least `MIN_CORE` long."""
+    by_form = {form: value for value in values for form in _forms(value)}
+    finder = _Finder(by_form)
+    found: Found = defaultdict(Counter)
+    for table, block in dump:
+        rows = _plain(block)
+        matches = {(by_form[form], rows.rfind(b"\n", 0, at)) for form, at in finder.find(rows)}
+        if matches:
+            found[table].update(value for value, _row in matches)
+    return dict(found)
+
+
+def _plain(text: bytes) -> bytes:
+    return text.lower().replace(b"-", b"")
+
+
+def _forms(value: str) -> tuple[bytes, bytes]:
+    return core_of(value), value.encode().hex().encode()
+
+
+class _Finder:
+    def __init__(self, texts: Collection[bytes]) -> None:
+        self._texts, self._lengths = texts, {len(text) for text in texts}
+        words = b"".join(text[at : at + _WORD_BYTES] for text in texts for at in range(_WORD_BYTES))
+        self._is_candidate = np.zeros(1 << _HASH_BITS, dtype=np.bool_)
+        self._is_candidate[_hashes(words)] = True
+
+    def find(self, block: bytes) -> Iterator[tuple[bytes, int]]:
+        """Yield each occurrence of a text, with its position."""
+        for index in np.flatnonzero(self._is_candidate[_hashes(block)]).tolist():
+            word_at = index * _WORD_BYTES
+            for at in range(max(word_at - _WORD_BYTES + 1, 0), word_at + 1):
+                for length in self._lengths:
+                    if (text := block[at : at + length]) in self._texts:
+                        yield text, at
+
+
+def _hashes(text: bytes) -> NDArray[np.uint64]:
+    words = np.frombuffer(text, dtype=np.uint64, count=len(text) // _WORD_BYTES)
+    return (words * _HASH_FACTOR) >> np.uint64(64 - _HASH_BITS)

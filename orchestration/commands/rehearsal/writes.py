@@ -1,0 +1,171 @@
+"""Checks the values that an application's acknowledged requests have named as stored.
+
+Invariant: a value counts as lost or duplicated only where the requests before the fault show that
+the application keeps such values. They are the *control*.
+
+A fault can take the newest of them too, but it cannot take an old value and leave a much newer one.
+Only the application does that, by deleting or overwriting. In this example, ``x`` is missing::
+
+    .  .  .  .  .  .  x  x | fault | .  x  .  .       3 lost
+    x  x  .  x  .  .  .  . | fault | .  x  .  .       cannot be checked
+"""
+
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from orchestration.commands.drill.kinds import Kinds
+from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
+from orchestration.commands.drill.recovery import Recovery
+from orchestration.commands.drill.task_exceptions import attribute_exceptions
+from orchestration.commands.rehearsal.records import CheckedWrites, Obstacle
+from orchestration.commands.rehearsal.search import MIN_CORE, Found, core_of, search
+from orchestration.load.contract.request_log import Response
+
+MIN_CONTROLS: Final = 5
+# Concurrent writes can commit in another order than that of their responses.
+REORDERING_NS: Final = NS_PER_S
+MAX_EXAMPLES: Final = 3
+SEARCH_EVERY_S: Final = 1.0
+
+
+class _Place(NamedTuple):
+    """A table that keeps the values of one kind of request; without a name, the whole database.
+
+    Attributes:
+        usual_rows: how many rows each control has there; None if that varies.
+    """
+
+    table: str
+    rows: Counter[str]
+    usual_rows: int | None
+
+    def is_lost(self, value: str) -> bool:
+        return self.rows[value] < (self.usual_rows or 1)
+
+    def is_duplicate(self, value: str) -> bool:
+        return self.usual_rows is not None and self.rows[value] > self.usual_rows
+
+
+def successes(run: DrillRun) -> Iterator[Response]:
+    """Yield the requests that the drill counts as successes, each named after its kind."""
+    kinds = Kinds(run.requests())
+    recovery = Recovery(kinds, [], run.trigger_ns(), run.manifest.plan.settle_s)
+    for line in attribute_exceptions(run.requests()):
+        if not recovery.add(line) and isinstance(line, Response):
+            yield replace(line, name=kinds.kind_of(line.name))
+
+
+def has_controls(run: DrillRun) -> bool:
+    """Whether the baseline so far is long enough for each kind of request that names values."""
+    return all(map(_are_enough, _named_writes(run).values()))
+
+
+def _named_writes(run: DrillRun) -> dict[str, list[Response]]:
+    by_kind = defaultdict[str, list[Response]](list)
+    for success in successes(run):
+        if success.stored:
+            by_kind[success.name].append(success)
+    return by_kind
+
+
+def _are_enough(before: Sequence[Response]) -> bool:
+    return len(_older_than_last(before, before)) >= MIN_CONTROLS
+
+
+def check(
+    run: DrillRun, dump: Callable[[], Iterable[tuple[str, bytes]]], timeout_s: float
+) -> list[CheckedWrites]:
+    """Search the database until no value is missing, because a queue may store it later."""
+    (fault,) = run.events(Round)
+    by_kind = _named_writes(run)
+    obstacles = find_obstacles(by_kind)
+    values = [write.stored for kind in by_kind.keys() - obstacles for write in by_kind[kind]]
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        found = search(values, dump()) if values else {}
+        results = [
+            judge(writes, found, fault, obstacles.get(kind)) for kind, writes in by_kind.items()
+        ]
+        if not any(result.lost for result in results) or time.monotonic() > deadline_s:
+            return results
+        time.sleep(SEARCH_EVERY_S)
+
+
+def find_obstacles(by_kind: Mapping[str, Sequence[Response]]) -> dict[str, Obstacle]:
+    """Return the kinds whose values could be found although their writes were lost."""
+    cores = sorted((core_of(write.stored), kind) for kind in by_kind for write in by_kind[kind])
+    obstacles: dict[str, Obstacle] = {kind: "short" for core, kind in cores if len(core) < MIN_CORE}
+    long_cores = [(core, kind) for core, kind in cores if len(core) >= MIN_CORE]
+    for (core, kind), (following, its_kind) in pairwise(long_cores):
+        if following.startswith(core):
+            obstacles.setdefault(kind, "repeated")
+            obstacles.setdefault(its_kind, "repeated")
+    return obstacles
+
+
+def judge(
+    writes: Sequence[Response], found: Found, fault: Round, obstacle: Obstacle | None = None
+) -> CheckedWrites:
+    """Judge the acknowledged requests of one kind, which are in the order in which they ended."""
+    result = CheckedWrites(
+        request=writes[0].name,
+        acknowledged=len(writes),
+        met_fault=sum(
+            write.end_ns > fault.start_ns - REORDERING_NS and write.start_ns < fault.end_ns
+            for write in writes
+        ),
+        obstacle=obstacle,
+    )
+    if obstacle:
+        return result
+    before = [write for write in writes if write.end_ns < fault.start_ns]
+    if not (places := _places(before, found)):
+        return replace(result, obstacle="not-kept" if _are_enough(before) else "too-few")
+    values = [write.stored for write in writes]
+    lost = [value for value in values if any(place.is_lost(value) for place in places)]
+    duplicated = [value for value in values if any(place.is_duplicate(value) for place in places)]
+    can_count = any(place.usual_rows for place in places)
+    return replace(
+        result,
+        lost=len(lost),
+        duplicates=len(duplicated) if can_count else None,
+        lost_values=lost[:MAX_EXAMPLES],
+        duplicated_values=duplicated[:MAX_EXAMPLES],
+        tables=[
+            place.table
+            for place in places
+            if place.table
+            and any(place.is_lost(value) or place.is_duplicate(value) for value in values)
+        ],
+        found_in=[
+            table
+            for table in sorted(found.keys() - {place.table for place in places})
+            if any(map(found[table].get, lost))
+        ],
+    )
+
+
+def _places(before: Sequence[Response], found: Found) -> list[_Place]:
+    """If no table has all controls, they may be spread over several."""
+    places = [_place(table, rows, before) for table, rows in sorted(found.items())]
+    if not any(places):
+        places = [_place("", sum(found.values(), Counter()), before)]
+    return [place for place in places if place]
+
+
+def _place(table: str, rows: Counter[str], before: Sequence[Response]) -> _Place | None:
+    controls = _older_than_last(before, [write for write in before if rows[write.stored]])
+    counts = {rows[write.stored] for write in controls}
+    if len(controls) < MIN_CONTROLS or 0 in counts:
+        return None
+    return _Place(table, rows, counts.pop() if len(counts) == 1 else None)
+
+
+def _older_than_last(writes: Sequence[Response], others: Sequence[Response]) -> list[Response]:
+    newest_ns = max((other.start_ns for other in others), default=0)
+    return [write for write in writes if write.end_ns < newest_ns - REORDERING_NS]

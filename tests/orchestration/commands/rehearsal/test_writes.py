@@ -1,0 +1,139 @@
+"""The search for an application's values, and the conclusions from it."""
+
+import io
+import json
+import random
+from collections import Counter
+from uuid import UUID
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.commands.drill.records import Round
+from orchestration.commands.rehearsal.search import search
+from orchestration.commands.rehearsal.signs import Processes
+from orchestration.commands.rehearsal.writes import find_obstacles, judge
+from orchestration.engines.base import dump
+from orchestration.engines.postgres.local import DUMPED_TABLE
+from orchestration.load.contract.request_log import Response
+from tests.orchestration.commands.drill.scripted import ns
+
+VALUES = [random.Random(seed).randbytes(16).hex() for seed in range(100)]
+FORMS = (
+    str,
+    str.upper,
+    lambda value: str(UUID(value)),
+    lambda value: json.dumps({"note": f"Order\n{value}!"}),
+    lambda value: f"\\\\x80{value.encode().hex()}",
+)
+# Ten writes per second. The fault comes after the first 50.
+WRITES = [
+    Response("POST /notes", ns(number / 10), ns(number / 10 + 0.01), stored=value)
+    for number, value in enumerate(VALUES)
+]
+FAULT = Round(number=1, start_ns=ns(5), end_ns=ns(6), exit_code=0, output_file="")
+
+cells = st.tuples(
+    st.text("ab0- \t", max_size=9), st.sampled_from(VALUES[:4]), st.sampled_from(FORMS)
+)
+
+
+@given(st.dictionaries(st.sampled_from(["a", "b"]), st.lists(st.lists(cells))), st.integers(1, 300))
+def test_search_counts_the_rows_with_each_value(tables, block_bytes):
+    text, expected = "", {}
+    for table, rows in tables.items():
+        text += f"COPY {table} (note) FROM stdin;\n"
+        for row in rows:
+            text += "\t".join(padding + form(value) for padding, value, form in row) + "\n"
+            for value in {value for _, value, _ in row} - {VALUES[0]}:
+                expected.setdefault(table, Counter())[value] += 1
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(dump, "BLOCK_BYTES", block_bytes)
+        blocks = dump.split_tables(io.BytesIO(text.encode()), DUMPED_TABLE)
+        assert search(VALUES[1:], blocks) == expected
+
+
+@pytest.mark.parametrize("offset", range(9))
+def test_shortest_value_is_found_at_the_end_of_a_dump(offset):
+    value = VALUES[0][:16]
+    assert search([value], [("a", b" " * offset + value.encode())]) == {"a": {value: 1}}
+
+
+def rows(*, times=1, without=(), twice=(), only=range(100)):
+    return Counter({VALUES[n]: times * (2 if n in twice else 1) for n in only if n not in without})
+
+
+@given(
+    lost=st.sets(st.integers(42, 99)),
+    twice=st.sets(st.integers(50, 99)),
+    times=st.integers(1, 3),
+)
+def test_counts_are_exact_beside_an_audit_table_and_a_queue(lost, twice, times):
+    found = {
+        "notes": rows(without=lost, twice=twice),
+        "audit": rows(times=times, without=lost, twice=twice),
+        "jobs": rows(only=range(95, 100), without=lost),
+    }
+    result = judge(WRITES, found, FAULT)
+    assert (result.lost, result.duplicates) == (len(lost), len(twice - lost))
+
+
+@pytest.mark.parametrize(
+    ("found", "expected"),
+    [
+        ({}, ("not-kept", None, None)),
+        ({"notes": rows(without=[20, 70])}, ("not-kept", None, None)),
+        ({"notes": rows(only=range(60, 100))}, ("not-kept", None, None)),
+        ({"notes": rows(twice=[20, 70])}, (None, 0, None)),
+        ({"notes": rows(), "first": rows(only=[0])}, (None, 0, 0)),
+        ({"odd": rows(only=range(1, 99, 2)), "even": rows(only=range(0, 99, 2))}, (None, 1, 0)),
+        ({"notes": rows(only=range(48)), "jobs": rows(only=range(48, 100))}, (None, 52, 0)),
+        ({"steps": rows(times=5) - rows(only=[49])}, (None, 1, 0)),
+    ],
+    ids=["hashed", "deleted", "expired", "varying", "one-off", "sharded", "dead-worker", "partial"],
+)
+def test_requests_before_the_fault_are_the_control(found, expected):
+    result = judge(WRITES, found, FAULT)
+    assert (result.obstacle, result.lost, result.duplicates) == expected
+
+
+def test_few_requests_before_the_fault_are_no_control():
+    assert judge(WRITES[38:], {"notes": rows(without=[70])}, FAULT).obstacle == "too-few"
+
+
+@pytest.mark.parametrize(
+    ("values", "obstacle"),
+    [
+        (VALUES, None),
+        ([*VALUES, "order 17"], "short"),
+        ([*VALUES, VALUES[3].upper()], "repeated"),
+        (["customer-order-number-1", "customer-order-number-12"], "repeated"),
+    ],
+)
+def test_value_that_could_be_found_by_chance_is_refused(values, obstacle):
+    writes = [Response("POST /notes", 0, 1, stored=value) for value in values]
+    assert find_obstacles({"POST /notes": writes}).get("POST /notes") == obstacle
+
+
+@pytest.mark.parametrize(
+    ("later", "exited"),
+    [
+        ([{1: "server", 2: "worker --id 2", 3: "worker --id 3"}], []),
+        ([{1: "server", 2: "worker --id 2"}], ["worker --id 3"]),
+        ([{1: "server"}, {1: "server", 8: "worker --id 8", 9: "worker --id 9"}], []),
+        (
+            [
+                {1: "server", 2: "worker --id 2", 8: "worker --id 8"},
+                {1: "server", 2: "worker --id 2"},
+            ],
+            [],
+        ),
+        ([{1: "server", 8: "worker --id 8", 9: "worker --id 9"}, {1: "server"}], ["worker --id 2"]),
+    ],
+    ids=["same", "gone", "replaced", "shrunk", "replacements-gone"],
+)
+def test_process_has_exited_unless_it_was_replaced(later, exited):
+    lasting = {1: "server", 2: "worker --id 2", 3: "worker --id 3"}
+    processes = Processes(lasting | {4: "migrate"}, lasting | {5: "short job"})
+    assert [processes.find_exited(running) for running in later][-1] == exited

@@ -1,0 +1,55 @@
+"""The check of an application's own writes, against that application's log."""
+
+import pytest
+
+from orchestration.config.rehearsal import ENGINES
+from tests.cluster.drill.rehearsing import LOCUSTFILE, SCHEMA, Rehearsal
+
+ONLY_WRITES = LOCUSTFILE.replace('self.client.get("/stock")', "")
+AUDIT_TABLE = """
+CREATE TABLE audit (entry jsonb);
+CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN INSERT INTO audit VALUES (to_jsonb(NEW)), (to_jsonb(upper(NEW.note))); RETURN NEW; END
+$$;
+CREATE TRIGGER audit AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION audit();
+"""
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_writes_that_fail_after_their_response_are_lost(engine, require_server, tmp_path):
+    require_server(engine)
+    options = (f"--engine={engine}", "--faults=read-only", "--timeout=4s")
+    rehearsal = Rehearsal(tmp_path, "late", *options, users=ONLY_WRITES)
+    assert "the read-only server still rejects its writes" in rehearsal.run(exit_code=1)
+    # The application takes the write whose response the crash has cut off for lost.
+    unanswered = len(rehearsal.own_values("lost")) - rehearsal.faults["read-only"]["app_lost"]
+    assert unanswered in range(1, 5)
+
+
+def test_retry_of_a_commit_without_a_response_is_a_duplicate(tmp_path):
+    options = ("--faults=crash", "--fault-duration=8s")
+    rehearsal = Rehearsal(tmp_path, "retrying", *options, users=ONLY_WRITES)
+    assert "stored twice" in rehearsal.run(exit_code=1)
+    crash = rehearsal.faults["crash"]
+    assert (crash["app_lost"], crash["app_duplicates"]) == (0, len(rehearsal.own_values("twice")))
+    assert crash["downtime_s"] > 7
+
+
+def test_audit_table_queue_and_replaced_workers_cause_no_alarm(tmp_path):
+    rehearsal = Rehearsal(tmp_path, "queue", "--faults=crash", schema=SCHEMA + AUDIT_TABLE)
+    rehearsal.run(exit_code=0)
+    crash = rehearsal.faults["crash"]
+    assert (crash["app_lost"], crash["app_duplicates"]) == (0, 0)
+
+
+def test_deleted_rows_are_no_loss(tmp_path):
+    output = Rehearsal(tmp_path, "deleting", "--faults=crash").run(exit_code=0)
+    assert "cannot be checked, because values from before the fault are missing too" in output
+
+
+def test_worker_that_exits_is_named_with_its_queue(tmp_path):
+    rehearsal = Rehearsal(tmp_path, "unwatched-queue", "--faults=crash", "--timeout=4s")
+    assert "Some are in `quorumeter.jobs`" in rehearsal.run(exit_code=1)
+    crash = rehearsal.faults["crash"]
+    assert crash["outcome"] == "exited"
+    assert ["mortal-worker" in command for command in crash["exited_processes"]] == [True]
