@@ -430,11 +430,12 @@ def packaging(session: nox.Session) -> None:
 
 @nox.session
 def pools(session: nox.Session) -> None:
-    """Rehearse the manual's pool settings and its guide (25 minutes; select tests with -k)."""
+    """Rehearse the manual's pool settings and its guide (45 minutes; select tests with -k)."""
     install(session, "pools")
     install_programs(session, "servers", *SERVERS["servers"])
     selected = collect(session, "tests/pools", *session.posargs).stdout
-    if "node-postgres" in selected and not shutil.which("npm"):
+    on_node = ("node-postgres", "Knex", "TypeORM", "mysql2")
+    if any(name in selected for name in on_node) and not shutil.which("npm"):
         install_programs(session, "nodejs", "nodejs=22")
     if "HikariCP" in selected:
         session.run("bash", ".ci/hikaricp.sh", external=True)

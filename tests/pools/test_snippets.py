@@ -4,10 +4,13 @@ import json
 import shutil
 import socket
 import subprocess
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 import psycopg
+import pymysql
 import pytest
 
 from orchestration.config.cluster import ClusterRequest
@@ -23,12 +26,27 @@ PAGE = ROOT / "docs/reference/pools.md"
 LONGER_THAN_ALL_TIMEOUTS_S = 15
 PASSWORD = "password-of-the-test"
 GUNICORN = f"gunicorn --threads 8 --bind {HOST}:{{port}}"
+UVICORN = f"uvicorn --lifespan off --host {HOST} --port {{port}}"
+NODE_SHOP = "node shop.js {port}"
+SUFFIXES = {"python": "py", "javascript": "js", "properties": "properties", "ini": "ini"}
+DIAGNOSES = {"read-only": "stayed-read-only", "dead-host": "stayed-on-dead-host"}
 JARS = [f"/usr/share/java/{name}.jar" for name in ("HikariCP", "postgresql", "slf4j-api")]
 
 PLAIN_SQLALCHEMY = """
 import os, sqlalchemy
 url = os.environ["DATABASE_URL"].replace("postgresql:", "postgresql+psycopg:")
 engine = sqlalchemy.create_engine(url, pool_pre_ping=True)
+"""
+PLAIN_PSYCOPG2 = PLAIN_SQLALCHEMY.replace("+psycopg", "+psycopg2")
+PLAIN_PYMYSQL = """
+import os, sqlalchemy
+url = os.environ["DATABASE_URL"].replace("mysql:", "mysql+pymysql:")
+engine = sqlalchemy.create_engine(url, pool_pre_ping=True)
+"""
+PLAIN_ASYNCPG = """
+import os, sqlalchemy.ext.asyncio
+url = os.environ["DATABASE_URL"].replace("postgresql:", "postgresql+asyncpg:")
+engine = sqlalchemy.ext.asyncio.create_async_engine(url, pool_pre_ping=True)
 """
 PLAIN_DJANGO = code_after(PAGE, "Django", "python") + 'del DATABASES["default"]["OPTIONS"]'
 PLAIN_PSYCOPG = """
@@ -51,6 +69,29 @@ exports.transaction = async (work) => {
   }
 };
 """
+PLAIN_KNEX = """
+exports.knex = require("knex")({ client: "pg", connection: process.env.DATABASE_URL });
+"""
+PLAIN_TYPEORM = """
+const { DataSource } = require("typeorm");
+exports.dataSource = new DataSource({ type: "postgres", url: process.env.DATABASE_URL });
+"""
+PLAIN_MYSQL2 = """
+const pool = require("mysql2/promise").createPool(process.env.DATABASE_URL);
+exports.transaction = async (work) => {
+  const connection = await pool.getConnection();
+  try {
+    await connection.beginTransaction();
+    await work(connection);
+    await connection.commit();
+  } catch (error) {
+    await connection.rollback();
+    throw error;
+  } finally {
+    connection.release();
+  }
+};
+"""
 LISTENERS = 'pool.on("error", () => {}).on("connect", (client) => client.on("error", () => {}));'
 
 
@@ -59,34 +100,52 @@ class Pool(NamedTuple):
     language: str
     command: str
     without_snippet: str
+    engine: str = "postgres"
+    fixed_faults: tuple[str, ...] = ("read-only", "dead-host")
 
     @property
     def snippet(self):
         return code_after(PAGE, self.heading, self.language)
 
     def configure(self, folder, source):
-        suffix = {"python": "py", "javascript": "js", "properties": "properties"}[self.language]
-        (folder / f"database.{suffix}").write_text(source)
+        (folder / f"database.{SUFFIXES[self.language]}").write_text(source)
 
 
-NODE = Pool("node-postgres", "javascript", "node shop.js {port}", PLAIN_NODE + LISTENERS)
+NODE = Pool("node-postgres", "javascript", NODE_SHOP, PLAIN_NODE + LISTENERS)
+PGBOUNCER = Pool(
+    "PgBouncer", "ini", f"sh pooler.sh {GUNICORN} shops:on_psycopg", "", fixed_faults=("dead-host",)
+)
 POOLS = (
     Pool("SQLAlchemy", "python", f"{GUNICORN} shops:on_sqlalchemy", PLAIN_SQLALCHEMY),
+    Pool("psycopg2", "python", f"{GUNICORN} shops:on_sqlalchemy", PLAIN_PSYCOPG2),
+    Pool("asyncpg", "python", f"{UVICORN} shops:on_async_sqlalchemy", PLAIN_ASYNCPG),
     Pool("Django", "python", f"{GUNICORN} 'shops:on_django()'", PLAIN_DJANGO),
     Pool("psycopg", "python", f"{GUNICORN} shops:on_psycopg", PLAIN_PSYCOPG),
     NODE,
+    Pool("Knex", "javascript", NODE_SHOP, PLAIN_KNEX),
+    Pool("TypeORM", "javascript", NODE_SHOP, PLAIN_TYPEORM),
     Pool("HikariCP", "properties", f"java -cp {':'.join(JARS)} Shop.java {{port}}", ""),
+    PGBOUNCER,
+    Pool("PyMySQL", "python", f"{GUNICORN} shops:on_sqlalchemy", PLAIN_PYMYSQL, "mariadb"),
+    Pool("mysql2", "javascript", NODE_SHOP, PLAIN_MYSQL2, "mariadb"),
 )
-each_pool = pytest.mark.parametrize("pool", POOLS, ids=lambda pool: pool.heading)
+
+
+def each_pool(*engines):
+    pools = [pool for pool in POOLS if pool.engine in engines]
+    return pytest.mark.parametrize("pool", pools, ids=lambda pool: pool.heading)
 
 
 @pytest.fixture
 def folder(pool, tmp_path, require_server, require_program):
-    require_server("postgres")
+    require_server(pool.engine)
     require_program(pool.command.split()[0])
     shutil.copytree(Path(__file__).with_name("apps"), tmp_path, dirs_exist_ok=True)
-    if pool is NODE:
+    if pool.command == NODE_SHOP:
         subprocess.run(["npm", "ci", "--no-audit", "--ignore-scripts"], cwd=tmp_path, check=True)
+    if pool is PGBOUNCER:
+        require_program("pgbouncer", "/usr/sbin/pgbouncer")
+        (tmp_path / "database.py").write_text(code_after(PAGE, "psycopg", "python"))
     return tmp_path
 
 
@@ -94,7 +153,8 @@ def rehearse(pool, folder, source, faults):
     """Returns the outcome and the diagnosis of each fault."""
     pool.configure(folder, source)
     tool, (port,) = Tool(folder), free_ports(1)
-    command = tool.command("drill", "--engine=postgres", "--init=schema.sql", f"--faults={faults}")
+    command = tool.command("drill", f"--engine={pool.engine}", "--init=schema.sql")
+    command += [f"--faults={faults}"]
     command += ["--app", pool.command.format(port=port), f"--host=http://{HOST}:{port}"]
     command += ["-f", "locustfile.py", "--users=5", "--rate=20", "--settle=2s", "--timeout=20s"]
     done = subprocess.run(command, cwd=folder, env=tool.environment, check=False)
@@ -104,19 +164,43 @@ def rehearse(pool, folder, source, faults):
     return [(fault["outcome"], fault["diagnosis"]) for fault in summary["faults"]]
 
 
+@contextmanager
+def pending_order(pool, folder, database_url):
+    """Starts the application with its snippet, and sends a write without awaiting the response."""
+    pool.configure(folder, pool.snippet)
+    (port,) = free_ports(1)
+    with (
+        running_application(
+            pool.command.format(port=port),
+            host=f"http://{HOST}:{port}",
+            database_url=database_url,
+            password=PASSWORD,
+            log_path=folder / "app.log",
+            folder=folder,
+        ),
+        socket.create_connection((HOST, port)) as client,
+    ):
+        client.sendall(b"POST /orders HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
+        yield
+
+
+def local_cluster(pool, folder):
+    spec = ClusterRequest(engine=pool.engine, followers=1).to_spec()
+    context = ClusterContext(log_dir=folder / "logs", data_dir=folder / "data", secret=PASSWORD)
+    return open_cluster(spec, context)
+
+
 def test_every_snippet_of_the_page_is_tested():
     assert PAGE.read_text().count("```") == 2 * len(POOLS)
 
 
-@each_pool
+@each_pool("postgres", "mariadb")
 def test_the_application_fails_without_the_snippet(pool, folder):
-    assert rehearse(pool, folder, pool.without_snippet, "read-only,dead-host") == [
-        ("not-recovered", "stayed-read-only"),
-        ("not-recovered", "stayed-on-dead-host"),
-    ]
+    results = rehearse(pool, folder, pool.without_snippet, ",".join(pool.fixed_faults))
+    assert results == [("not-recovered", DIAGNOSES[fault]) for fault in pool.fixed_faults]
 
 
-@each_pool
+@each_pool("postgres", "mariadb")
 def test_the_application_recovers_with_the_snippet(pool, folder):
     """The fault read-only begins with a crash, and so covers that too."""
     results = rehearse(pool, folder, pool.snippet, "read-only,dead-host")
@@ -128,14 +212,10 @@ def test_the_application_exits_without_error_listeners(pool, folder):
     assert rehearse(pool, folder, PLAIN_NODE, "crash") == [("exited", "exited")]
 
 
-@each_pool
+@each_pool("postgres")
 def test_the_snippet_cancels_no_waiting_commit(pool, folder):
-    pool.configure(folder, pool.snippet)
-    (port,) = free_ports(1)
-    spec = ClusterRequest(engine="postgres", followers=1).to_spec()
-    context = ClusterContext(log_dir=folder / "logs", data_dir=folder / "data", secret=PASSWORD)
     with (
-        open_cluster(spec, context) as cluster,
+        local_cluster(pool, folder) as cluster,
         psycopg.connect(cluster.leader_url, password=PASSWORD, autocommit=True) as db,
     ):
 
@@ -149,20 +229,40 @@ def test_the_snippet_cancels_no_waiting_commit(pool, folder):
         cluster.run_script(folder / "schema.sql")
         db.execute("ALTER SYSTEM SET synchronous_standby_names = 'absent'")
         db.execute("SELECT pg_reload_conf()")
-        with (
-            running_application(
-                pool.command.format(port=port),
-                host=f"http://{HOST}:{port}",
-                database_url=cluster.leader_url,
-                password=PASSWORD,
-                log_path=folder / "app.log",
-                folder=folder,
-            ),
-            socket.create_connection((HOST, port)) as client,
-        ):
-            client.sendall(b"POST /orders HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
+        with pending_order(pool, folder, cluster.leader_url):
             wait_until(waiting, "no commit waits")
             assert not holds_within(LONGER_THAN_ALL_TIMEOUTS_S, is_visible)
             # The commit still waits, and a cancel request does the harm that the page describes.
             db.execute("SELECT pg_cancel_backend(%s)", waiting())
             wait_until(is_visible, "the canceled commit is not visible")
+
+
+@each_pool("mariadb")
+def test_the_snippet_kills_no_waiting_commit(pool, folder):
+    def ask(url, statement):
+        address = urlsplit(url)
+        login = {"user": address.username, "password": PASSWORD}
+        with pymysql.connect(host=HOST, port=address.port, **login) as db, db.cursor() as cursor:
+            cursor.execute(statement)
+            return cursor.fetchall()
+
+    with local_cluster(pool, folder) as cluster:
+        primary, (replica,) = cluster.leader_url, cluster.follower_urls
+
+        def is_waiting():
+            return any("semi-sync ACK" in str(row) for row in ask(primary, "SHOW PROCESSLIST"))
+
+        def is_visible():
+            return bool(ask(primary, "SELECT id FROM quorumeter.orders"))
+
+        cluster.run_script(folder / "schema.sql")
+        cluster.set_quorum(1)
+        ask(primary, "SET GLOBAL rpl_semi_sync_master_timeout = 600000")
+        ask(replica, "STOP SLAVE")
+        kills = ask(primary, "SHOW GLOBAL STATUS LIKE 'Com_kill'")  # a replica that stops sends one
+        with pending_order(pool, folder, f"{primary}/quorumeter"):
+            wait_until(is_waiting, "no commit waits")
+            assert not holds_within(LONGER_THAN_ALL_TIMEOUTS_S, is_visible)
+            assert ask(primary, "SHOW GLOBAL STATUS LIKE 'Com_kill'") == kills
+            ask(replica, "START SLAVE")
+            wait_until(is_visible, "the acknowledged commit is not visible")

@@ -1,9 +1,9 @@
-"""A WSGI application for each Python pool. The test writes the module `database`."""
+"""An application for each Python pool. The test writes the module `database`."""
 # ruff: noqa: PLC0415 - each application imports only its own library
 
 import database
 
-STATEMENTS = {"GET": "SELECT count(*) FROM orders", "POST": "INSERT INTO orders DEFAULT VALUES"}
+STATEMENTS = {"GET": "SELECT count(*) FROM orders", "POST": "INSERT INTO orders VALUES (DEFAULT)"}
 urlpatterns = []
 
 
@@ -12,6 +12,13 @@ def on_sqlalchemy(environ, start_response):
         db.exec_driver_sql(STATEMENTS[environ["REQUEST_METHOD"]])
     start_response("200 OK", [])
     return []
+
+
+async def on_async_sqlalchemy(scope, _receive, send):
+    async with database.engine.begin() as db:
+        await db.exec_driver_sql(STATEMENTS[scope["method"]])
+    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.body"})
 
 
 def on_psycopg(environ, start_response):
