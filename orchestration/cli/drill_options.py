@@ -27,7 +27,6 @@ _QUANTITIES: Final = {
     "lost": _COUNT,
     "rpo": _TIME,
     "rto": _TIME,
-    **dict.fromkeys(WRITE_QUANTITIES, _COUNT),
 }
 
 rate = Option(
@@ -75,6 +74,7 @@ def require(example: str) -> Option:
 
 def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
     quantities = _QUANTITIES | APPLICATION_QUANTITIES | READER_QUANTITIES
+    quantities |= dict.fromkeys(WRITE_QUANTITIES, _COUNT)
     requirements = (*parse_requirements(text, name, quantities, _EXAMPLE),)
     for requirement in requirements:
         if requirement.comparison.startswith(">"):

@@ -218,9 +218,10 @@ class MongoCluster(MongoServers, ElectingCluster):
         elif all(hello["secondary"] for hello in hellos[1:]):
             everywhere = {"writeConcern": {"w": len(urls)}}
             self._ask(urls[0], {"create": COLLECTION}, DATABASE)
-            self._ask(
-                urls[0], {"createUser": USER, "pwd": self.secret, "roles": ["root"], **everywhere}
-            )
+            # On a busy machine, an earlier attempt may have timed out after creating the user.
+            exists = self._ask(urls[0], {"usersInfo": USER})["users"]
+            command = "updateUser" if exists else "createUser"
+            self._ask(urls[0], {command: USER, "pwd": self.secret, "roles": ["root"], **everywhere})
             self._is_set_up = True
             close_all(self._connections)
         return self._is_set_up
