@@ -47,7 +47,8 @@ def test_naive_pool_stays_on_old_servers(engine, tmp_path):
 
 def test_reads_with_their_own_pool_continue_and_copied_users_do_not_log_in(tmp_path):
     rehearsal = Rehearsal(tmp_path, "split", "--faults=no-quorum", "--k=2", "--users=10")
-    assert "but reads continued" in rehearsal.run(exit_code=0)
+    rehearsal.run(exit_code=0)
+    assert "but reads continued" in rehearsal.markdown
     (requests,) = rehearsal.out.glob("*/*/faults/*/application/requests.jsonl")
     assert requests.read_text().count('"name":"GET /login"') == 10
 

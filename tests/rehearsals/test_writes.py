@@ -20,7 +20,8 @@ def test_writes_that_fail_after_their_response_are_lost(engine, require_server, 
     require_server(engine)
     options = (f"--engine={engine}", "--faults=read-only", "--timeout=4s")
     rehearsal = Rehearsal(tmp_path, "late", *options, users=ONLY_WRITES)
-    assert "the read-only server still rejects its writes" in rehearsal.run(exit_code=1)
+    rehearsal.run(exit_code=1)
+    assert "the read-only server still rejects its writes" in rehearsal.markdown
     # The application takes the write whose response the crash has cut off for lost.
     unanswered = len(rehearsal.own_values("lost")) - rehearsal.faults["read-only"]["app_lost"]
     assert unanswered in range(1, 5)
@@ -29,7 +30,7 @@ def test_writes_that_fail_after_their_response_are_lost(engine, require_server, 
 def test_retry_of_a_commit_without_a_response_is_a_duplicate(tmp_path):
     options = ("--faults=crash", "--fault-duration=8s")
     rehearsal = Rehearsal(tmp_path, "retrying", *options, users=ONLY_WRITES)
-    assert "stored twice" in rehearsal.run(exit_code=1)
+    assert "twice, such as" in rehearsal.run(exit_code=1)
     crash = rehearsal.faults["crash"]
     assert (crash["app_lost"], crash["app_duplicates"]) == (0, len(rehearsal.own_values("twice")))
     assert crash["downtime_s"] > 7

@@ -57,6 +57,11 @@ class Rehearsal:
         assert not (run_folder(self.out) / "data").exists()
 
     @property
+    def markdown(self):
+        """Unlike the console, it does not wrap the cells of the table."""
+        return (run_folder(self.out) / "summary.md").read_text("utf-8")
+
+    @property
     def faults(self):
         summary = json.loads((run_folder(self.out) / "summary.json").read_text())
         return {result["fault"]: result for result in summary["faults"]}

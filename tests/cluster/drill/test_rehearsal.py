@@ -7,7 +7,7 @@ def test_pool_that_stays_on_a_read_only_server_fails(require_server, tmp_path):
     require_server("postgres")
     rehearsal = Rehearsal(tmp_path, "naive", "--faults=read-only", "--timeout=4s")
     output = rehearsal.run(exit_code=99)
-    assert "every `POST /orders` fails" in output
+    assert "every `POST /orders` fails" in rehearsal.markdown
     assert "4 connections stayed on the read-only server" in output
     assert rehearsal.faults["read-only"]["drill"]["failovers"] == 1
     assert rehearsal.faults["read-only"]["rejected_writes"] > 1
