@@ -134,7 +134,7 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
             mark,
         )
     if fault.lost:
-        yield Caution(f"The database lost {count(fault.lost, 'acknowledged write')}.", mark=mark)
+        yield Caution(f"The database lost {fault.lost:,} of the rehearsal's own writes.", mark=mark)
     for writes in fault.writes:
         yield from (finding._replace(mark=mark) for finding in write_sentences.findings(writes))
     if fault.canceled_commits:
