@@ -144,7 +144,7 @@ class StockMariadb(SqlOnMysql, MariadbCluster):
 
     def _copy_data(self, url):
         """By default a replica has no binary log, whose state the tool's own clusters set here."""
-        self._dump_and_load(url, "mariadb-dump", "--master-data", "--gtid")
+        self._dump_and_load(url, "--master-data", "--gtid")
 
 
 class StockMysql(SqlOnMysql, MysqlCluster):
