@@ -343,6 +343,18 @@ def example(session: nox.Session) -> None:
 
 
 @nox.session
+def docs(session: nox.Session) -> None:
+    """Update the generated pages, and build the manual as a searchable site in build/site."""
+    install(session, "docs")
+    run(session, "python", "-m", "tests.docs.generated")
+    strictly = ("--fail-on-warning", "--fresh-env", "--quiet")
+    folders = ("--conf-dir=docs/site", "--doctree-dir=build/doctrees", ".", "build/site")
+    shutil.rmtree(ROOT / "build" / "site", ignore_errors=True)
+    run(session, "sphinx-build", *strictly, *folders)
+    session.log(f"Open {(ROOT / 'build/site/index.html').resolve().as_uri()}")
+
+
+@nox.session
 def truth(session: nox.Session) -> None:
     """Verify measurements against a store with known latencies (40 minutes, or --short)."""
     install(session, "dev")
@@ -387,7 +399,8 @@ for each, description in CAMPAIGNS.items():
 
 @nox.session
 def browser(session: nox.Session) -> None:
-    """Test the reports, the live page and cross-site protection in a browser (needs Chromium)."""
+    """Test the reports, the live page, the manual and cross-site protection (needs Chromium)."""
+    docs(session)
     install(session, "dev")
     install_servers(session)  # one test of the live page needs PostgreSQL, or is skipped
     run(session, "pytest", "--numprocesses=2", "--dist=loadfile", "tests/browser", *session.posargs)
@@ -407,6 +420,25 @@ def rehearsals(session: nox.Session) -> None:
     install(session, "dev")
     install_servers(session)
     run(session, "pytest", "--fail-on-skip", "tests/rehearsals", *session.posargs)
+
+
+@nox.session
+def members(session: nox.Session) -> None:
+    """Run each command with a member that is down, joining or only reads (about 17 minutes)."""
+    install(session, "dev")
+    install_servers(session)
+    run(session, "pytest", "--fail-on-skip", "tests/members", *session.posargs)
+
+
+@nox.session
+def hosts(session: nox.Session) -> None:
+    """Test drills and workers on hosts in network namespaces (needs Linux and root)."""
+    install(session, "dev")
+    install_servers(session)
+    namespaces = ("--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
+    # The shell is process 1 there, which must collect the exit status of orphans.
+    pytest = ("sh", "-c", '"$@"; exit', "sh", program_of(session, "pytest"), "--fail-on-skip")
+    session.run("unshare", *namespaces, *pytest, "tests/hosts", *session.posargs, external=True)
 
 
 @nox.session
@@ -508,6 +540,7 @@ def lock(session: nox.Session) -> None:
     for group, larger in (("node", "bench"), ("uv", "dev")):
         locks[group] = (f"--group={group}", f"--constraints=requirements/{larger}.txt")
     locks["pools"] = (*locks["tests"], "--group=pools", "--constraints=requirements/dev.txt")
+    locks["docs"] = ("pyproject.toml", "--group=docs", "--constraints=requirements/dev.txt")
     for name, sources in locks.items():
         session.run(
             "uv",

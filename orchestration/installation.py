@@ -1,13 +1,38 @@
-"""Builds the command that adds a package to the environment in which Quorumeter runs.
+"""The environment in which Quorumeter runs: its manual, its packages, and the command to add one.
 
 A plain ``pip install`` would change another environment if pipx or uv installed Quorumeter.
 """
 
+import re
 import sys
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
 from orchestration import shell
+
+
+def is_installed(requirement: str) -> bool:
+    """Whether the package of a requirement is installed, in any version and with any extras."""
+    name = re.split(r"[^\w.-]", requirement.strip())[0]
+    with suppress(ImportError):  # the parent of a name with a dot is missing
+        if find_spec(name):
+            return True
+    from importlib.metadata import distributions  # noqa: PLC0415 - slow to import
+
+    # A package such as cassandra-driver has no module of its name.
+    return any(True for _ in distributions(name=name))
+
+
+def manual_folder() -> Path:
+    """Return the folder docs: that of the installed package's data, or of the repository."""
+    from importlib.metadata import PackageNotFoundError, files  # noqa: PLC0415 - slow to import
+
+    with suppress(PackageNotFoundError):
+        for path in files("quorumeter") or ():
+            if path.match("docs/tutorial.md"):
+                return Path(str(path.locate())).resolve().parent
+    return Path(__file__).parents[1] / "docs"
 
 
 def command_to_install(requirement: str) -> str:

@@ -107,9 +107,10 @@ def share(value: float | None) -> str:
     """Return a fraction as a percentage with two digits: 0.95%, 1.0% or 26%."""
     if value is None:
         return "unknown"
-    percent = 100 * value
+    # Rounding must not turn some into none, or into all.
+    percent = min(max(100 * value, 0.01), 99.9) if 0 < value < 1 else 100 * value
     if percent < 1:
         return f"{percent:.2f}%"
-    if percent < 10:  # noqa: PLR2004 - as above
+    if percent < 10 or 99.5 <= percent < 100:  # noqa: PLR2004 - as above
         return f"{percent:.1f}%"
     return f"{percent:.0f}%"

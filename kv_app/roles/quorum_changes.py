@@ -158,8 +158,9 @@ class QuorumChanges:
             self._try_raise_floor(self.now.raising.seq)
 
     def _try_lower(self, seq: int) -> None:
-        record = self._writes.log.get(seq)
-        acks = record.ack_count if record is not None else 0
+        # Not from the log, which may have dropped the record as soon as it was committed.
+        record = self._newest
+        acks = record.ack_count if record is not None and record.entry.seq == seq else 0
         # The record has to be on the leader's disk too: a promotion may rely on this node's log
         # alone (rule 11), and has to find the record there.
         is_durable = self._tracker.durable_seq >= seq

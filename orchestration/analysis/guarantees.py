@@ -112,7 +112,7 @@ class QuorumSetting:
     Attributes:
         k: how many acknowledgments a write needs.
         followers: the connected followers that can give one.
-        others: receivers of the log that can also give one, but cannot be promoted.
+        others: receivers of the log (WAL) that can also give one, but cannot be promoted.
         is_by_priority: whether writes wait for particular ones, until those disconnect.
     """
 

@@ -11,12 +11,14 @@ HALF = 0.5
 class Link:
     """The network path between the leader and one follower.
 
+    `leaders_zone` finds the leader's zone also if the user did not name it.
+
     Attributes:
-        delay_ms: quantiles of a write's delay: (quantile, ms), both ascending, from quantile 0 to
-            1, interpolated linearly. ((0, 2), (1, 5)) is uniform from 2 to 5 ms.
+        delay_ms: a write's delay as pairs of a quantile and a delay, both ascending, from quantile
+            0 to 1, interpolated linearly. ``[[0, 2], [1, 5]]`` is uniform from 2 to 5 ms.
         ack_ms: the delay of each acknowledgment.
         zone: the follower's zone; empty if unknown.
-        leader_zone: the leader's zone, if the user named it; see `leaders_zone`.
+        leader_zone: the leader's zone, if the user named it.
     """
 
     delay_ms: tuple[tuple[float, float], ...]

@@ -177,7 +177,10 @@ def _step(search: Search, attempts: Sequence[Attempt], guess: int | None) -> Nex
         if answer is None:
             return Next(rung, "confirm" if _answers(attempts, rung, "confirm") else "search")
     finding = partial_result(search, attempts)
-    if finding.why_above == "void" and (finding.rung is None or attempts[-1].purpose == "confirm"):
+    is_confirmation_void = any(
+        (attempt.purpose, attempt.answer) == ("confirm", "void") for attempt in attempts[-1:]
+    )
+    if finding.why_above == "void" and (finding.rung is None or is_confirmation_void):
         return replace(finding, kind="void")
     next_rung = _rung_to_try(search, attempts, finding, guess)
     if next_rung is not None:

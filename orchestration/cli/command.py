@@ -135,13 +135,12 @@ class Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         names = {name for param in self.params for name in param.opts}
         args = renamed.arguments(args, names, ctx.meta.setdefault(_OLD_WORDS, {}))
-        values, _, order = self.make_parser(ctx).parse_args(list(args))
+        _, _, order = self.make_parser(ctx).parse_args(list(args))
         for param, times in Counter(order).items():
             is_single = isinstance(param, click.Option) and not (param.multiple or param.is_flag)
             if is_single and times > 1:
-                name = param.opts[0]
-                value = values[param.name or ""]
-                warn(f"{name} was passed {times} times, and the last one counts: {name} {value}")
+                # The value has not been checked for secrets yet.
+                warn(f"{param.opts[0]} was passed {times} times, and the last one counts.")
         extra = super().parse_args(ctx, args)
         if extra and not ctx.resilient_parsing:
             raise self._unexpected(extra[0], names)

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -78,7 +79,7 @@ _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "p
             Option(
                 "--reader",
                 "reader_url",
-                type=_ADDRESS,
+                type=Parsed("URL", partial(parse_probe_address, use="reader")),
                 help="Address of a replica. Measure how soon each write is visible there.",
             ),
             drill_options.require("downtime<30s and lost=0"),

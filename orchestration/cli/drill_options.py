@@ -1,6 +1,5 @@
 """The options that `drill` and `rehearse` share."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,20 +13,15 @@ from orchestration.config.custom_workload import CustomRequest
 from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.config.request import LOCUST_USERS
 from orchestration.config.requirements import Requirement, parse_requirements
-from orchestration.config.thresholds import TIME, QuantityUnits
+from orchestration.config.thresholds import Measured
 from orchestration.errors import UsageError
 
-_EXAMPLE: Final = "downtime<30s and lost=0"
-_COUNT: Final = QuantityUnits("", {"": 1.0})
-_TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})
-READER_QUANTITIES: Final = {"stale": QuantityUnits("%", {"%": 1.0}, 100.0), "visible": _TIME}
-APPLICATION_QUANTITIES: Final = {"app_downtime": _TIME, "app_errors": _COUNT}
-_QUANTITIES: Final = {
-    "downtime": _TIME,
-    "lost": _COUNT,
-    "rpo": _TIME,
-    "rto": _TIME,
-}
+READER_QUANTITIES: Final = ("stale", "visible")
+APPLICATION_QUANTITIES: Final = ("app_downtime", "app_errors")
+_MEASURED: Final = Measured(
+    ("downtime", "lost", "rpo", *APPLICATION_QUANTITIES, *READER_QUANTITIES, *WRITE_QUANTITIES),
+    "downtime<30s and lost=0",
+)
 
 rate = Option(
     "--rate",
@@ -73,16 +67,11 @@ def require(example: str) -> Option:
 
 
 def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
-    quantities = _QUANTITIES | APPLICATION_QUANTITIES | READER_QUANTITIES
-    quantities |= dict.fromkeys(WRITE_QUANTITIES, _COUNT)
-    requirements = (*parse_requirements(text, name, quantities, _EXAMPLE),)
+    requirements = (*parse_requirements(text, name, _MEASURED),)
     for requirement in requirements:
         if requirement.comparison.startswith(">"):
             raise UsageError(f"{name} {requirement.text!r} must be an upper bound. Use < or <=.")
-    return tuple(
-        replace(bound, quantity="downtime") if bound.quantity == "rto" else bound
-        for bound in requirements
-    )
+    return requirements
 
 
 def take_workload(chosen: dict[str, Any]) -> CustomRequest:

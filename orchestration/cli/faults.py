@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from orchestration.cli import cluster_options, options
-from orchestration.cli.cluster_options import cluster_group, one_cluster, scenario_request
+from orchestration.cli.cluster_options import cluster_group, one_cluster, scenario_request, warned
 from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import TARGET, Choice, Parsed
 from orchestration.config import limits
@@ -198,6 +198,8 @@ def chaos(
         if chosen[name] is None:
             chosen[name] = getattr(scenario_request(), name)
     cluster = one_cluster(_with_promoter(cluster, chosen.pop("promoter")))
+    if cluster.attach_url is not None:
+        cluster = warned(*cluster.without_unused())
     request = ChaosRequest(cluster=cluster, kills=kills, **chosen)
     plan = chaos_command.plan_of(request, fresh_seed=limits.random_seed())
     if not is_dry_run:
@@ -284,7 +286,8 @@ def reproduce(
     """Reproduce known failures of replicated databases.
 
     Each failure in NAMES runs on its own small local cluster. Without NAMES, the command lists the
-    failures. docs/reference/known-failures.md cites their sources.
+    failures. docs/reference/known-failures.md cites their sources. With --json, each failure that
+    was tested prints its own JSON object.
 
     The command exits with code 0 if every failure occurred, 1 if one did not occur, and 2 if one
     could not be tested, for example because its database is not installed.

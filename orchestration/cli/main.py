@@ -8,7 +8,6 @@ a second longer.
 """
 
 from collections.abc import Sequence
-from pathlib import Path
 
 import click
 
@@ -16,6 +15,7 @@ from orchestration.cli import cluster, drill, faults, rehearse, runs, sweep
 from orchestration.cli.command import Program
 from orchestration.cli.exit_codes import run_to_exit_code
 from orchestration.config.target import refuse_passwords
+from orchestration.installation import manual_folder
 
 INTRODUCTION = """\
 Quorumeter helps you choose a write quorum k: the number of followers that must
@@ -81,17 +81,7 @@ def cli(ctx: click.Context, *, is_debug: bool) -> None:
     """
     ctx.ensure_object(dict)["is_debug"] = is_debug
     if ctx.invoked_subcommand is None:
-        click.echo(INTRODUCTION.format(manual=_manual() / "docs"), nl=False)
-
-
-def _manual() -> Path:
-    """Return the folder that contains docs/: the repository, or the installed package's data."""
-    from importlib.metadata import files  # noqa: PLC0415 - slow, and needed only here
-
-    for path in files("quorumeter") or ():
-        if path.match("docs/tutorial.md"):
-            return Path(str(path.locate())).resolve().parents[1]
-    return Path(__file__).parents[2]
+        click.echo(INTRODUCTION.format(manual=manual_folder()), nl=False)
 
 
 def run(arguments: Sequence[str]) -> int:

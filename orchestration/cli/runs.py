@@ -198,7 +198,7 @@ def calibrate(
             "mean, p50, p95, p99": "Latency of writes, or of the request that slows most, as in "
             "p99<80ms.",
             "rate": "Maximum throughput, as in rate>2000/s.",
-            "downtime": "The database's longest downtime (RTO) in drills, or the median in chaos "
+            "downtime": "The database's longest downtime (RTO) in drills or chaos "
             "runs, as in downtime<5s.",
             "app_downtime": "The application's longest downtime in drills, as in app_downtime<30s.",
             "outage": "The longer of these two, as in outage<30s.",
@@ -334,6 +334,9 @@ def compare_engines(
 
     The command runs a sweep of each engine in turn, and shows the results on one page. To compare
     finished sweeps instead, pass their folders as RUNS.
+
+    The command exits with code 1 if the replicas of a run differ, and 2 if no run has a valid
+    latency.
     """
     from orchestration.commands import engines as engines_command
 
@@ -343,7 +346,7 @@ def compare_engines(
         if (
             is_dry_run
             or is_described
-            or any(value is not None for value in (names, *chosen.values()))
+            or any(value is not None for value in (names, seed, *chosen.values()))
         ):
             raise UsageError(
                 "The runs in RUNS have already been measured, so options that control a "

@@ -1,4 +1,4 @@
-"""The commands that measure: `sweep`, `saturate`, and `worker` for a share of a sweep's load."""
+"""The commands that measure: `sweep`, `saturate`, and `worker` for a share of their load."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
 from __future__ import annotations
@@ -45,6 +45,28 @@ OUTPUT = (
     options.json,
     options.quiet,
     options.locust_html,
+)
+LOAD_GENERATOR = (
+    options.processes,
+    options.pin,
+    Option(
+        "--workers",
+        type=Parsed("N", limits.PROCESSES.parse),
+        help="Start N Locust workers on this machine to generate the load.",
+    ),
+    Option(
+        "--expect-workers",
+        "expected_workers",
+        type=Parsed("N", limits.PROCESSES.parse),
+        help="Wait for N workers that you start with `quorumeter worker`, on this machine "
+        "or on others.",
+    ),
+    Option(
+        "--master-bind",
+        type=Parsed("ADDRESS", parse_address),
+        help="Address at which to listen for workers. Ports 5557 and 5558 are opened there "
+        "without authentication. Default: 127.0.0.1.",
+    ),
 )
 
 
@@ -114,28 +136,7 @@ OUTPUT = (
                 help="Exit with code 2 if any configuration has a status other than ok.",
             ),
         ),
-        "Load generator": (
-            options.processes,
-            options.pin,
-            Option(
-                "--workers",
-                type=Parsed("N", limits.PROCESSES.parse),
-                help="Start N Locust workers on this machine to generate the load.",
-            ),
-            Option(
-                "--expect-workers",
-                "expected_workers",
-                type=Parsed("N", limits.PROCESSES.parse),
-                help="Wait for N workers that you start with `quorumeter worker`, on this machine "
-                "or on others.",
-            ),
-            Option(
-                "--master-bind",
-                type=Parsed("ADDRESS", parse_address),
-                help="Address at which to listen for workers. Ports 5557 and 5558 are opened there "
-                "without authentication. Default: 127.0.0.1.",
-            ),
-        ),
+        "Load generator": LOAD_GENERATOR,
         "Output": OUTPUT,
     },
 )
@@ -249,7 +250,7 @@ def parse_precision(text: str, name: str) -> float:
         ),
         "Your own workload": options.OWN_WORKLOAD,
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
-        "Load generator": (options.processes, options.pin),
+        "Load generator": LOAD_GENERATOR,
         "Output": OUTPUT,
     },
 )
@@ -314,12 +315,12 @@ def saturate(
 @command(examples={"quorumeter worker 10.0.0.5": "Join the sweep that runs on 10.0.0.5."})
 @click.argument("sweep", metavar="MASTER_HOST", type=Parsed("MASTER_HOST", parse_address))
 def worker(sweep: Address) -> int:
-    """Generate load for a sweep on another machine.
+    """Generate load for a run on another machine.
 
-    Start the sweep on MASTER_HOST with --expect-workers and --master-bind. The worker runs until
-    the sweep ends. The sweep decides which requests this machine sends and where they go, so
-    connect only to a machine that you trust. If the cluster requires a token, set CLUSTER_TOKEN on
-    this machine too.
+    Start sweep or saturate on MASTER_HOST with --expect-workers and --master-bind. The worker runs
+    until that command ends. The command decides which requests this machine sends and where they
+    go, so connect only to a machine that you trust. If the cluster requires a password or a token,
+    set QUORUMETER_PASSWORD or CLUSTER_TOKEN on this machine too.
     """
     from orchestration.commands.worker import work
 

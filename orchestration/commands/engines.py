@@ -16,7 +16,8 @@ import msgspec
 
 from orchestration.analysis.links import same_links
 from orchestration.commands.sweep.command import sweep_all
-from orchestration.config.limits import format_duration
+from orchestration.config.limits import LOAD, format_duration
+from orchestration.config.links import followers_of
 from orchestration.config.scenario import expected_duration_s
 from orchestration.engines.base.programs import availability
 from orchestration.engines.interface.registry import all_engines, find, known
@@ -58,7 +59,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.config.request import SweepRequest
-    from orchestration.runs.records import Run
+    from orchestration.runs.records import Run, TrialRow
 
 
 FOLDER = "engines"
@@ -94,7 +95,7 @@ class EnginesOptions:
         """The sweep adapted to the engine: by sizes if k cannot be chosen."""
         engine = find(name)
         cluster = self.request.cluster
-        followers = DEFAULT_FOLLOWERS if cluster.followers is None else cluster.followers
+        followers = followers_of(cluster.links, cluster.followers, DEFAULT_FOLLOWERS)
         cluster = replace(cluster, engine=engine.name, followers=followers)
         if engine.axis == "size":
             largest = min(followers + 1, engine.largest_size or followers + 1)
@@ -120,6 +121,7 @@ def dry_run(options: EnginesOptions, *, is_json: bool) -> int:
     total_s = sum(times_s.values())
     plan = {
         "engines": {name: round(time_s, 1) for name, time_s in times_s.items()},
+        "scenarios": {name: scenario.as_dict() for name, scenario in scenarios.items()},
         "seed": options.seed,
         "expected_duration_s": round(total_s, 1),
     }
@@ -134,8 +136,9 @@ def dry_run(options: EnginesOptions, *, is_json: bool) -> int:
 def run(options: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
     """Sweep the engines, then compare the results, even if the run was interrupted."""
     sweeps = options.sweeps()
+    # This also refuses options that a later engine cannot take, before any is measured.
+    scenarios = [resolve(request, fresh_seed=0) for request in sweeps.values()]
     if not is_quiet:
-        scenarios = [resolve(request, fresh_seed=0) for request in sweeps.values()]
         print_note(
             announcement(count(len(sweeps), "engine"), sum(map(expected_duration_s, scenarios)))
         )
@@ -148,14 +151,27 @@ def run(options: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
 
 
 def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool) -> int:
-    runs = [run for folder in folders if (run := read_run(folder)).rows]
+    all_runs = [read_run(folder) for folder in folders]
+    runs = [run for run in all_runs if run.rows]
     if not runs:
         print_problem("There is nothing to compare, because none of the runs completed a trial.")
         return ExitCode.UNKNOWN
     comparison = compare_engines(runs)
+    comparison.warnings.extend(
+        f"The run {literal(run.manifest.run)} ({literal(run.manifest.engine)}) is left out, "
+        "because it has no trial that measured latency."
+        for run in all_runs
+        if not run.rows
+    )
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
     page = document(comparison, _footnote(runs))
     report_page(out / FOLDER, "engines.json", comparison, page, output)
+    if mismatches := _mismatches(all_runs):
+        print_problem(*mismatches)
+        return ExitCode.VIOLATED
+    if not any(result.configuration.is_quotable for result in comparison.measured):
+        print_problem("The comparison is inconclusive, because no run has a valid latency.")
+        return ExitCode.UNKNOWN
     return ExitCode.OK
 
 
@@ -176,7 +192,13 @@ SCHEMA = 1
 
 
 class Measured(msgspec.Struct, frozen=True, kw_only=True):
-    """One k of one engine."""
+    """One k of one engine.
+
+    Attributes:
+        version: the engine's version.
+        meaning, waits_for: what an acknowledgment means, and which followers a write waits for.
+        client_ms: the load generator's CPU time per request.
+    """
 
     engine: str
     version: str
@@ -188,7 +210,11 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """Two neighbors in the list of engines, sorted by median latency."""
+    """Two neighbors in the list of engines, sorted by median latency.
+
+    Attributes:
+        is_resolved: whether the difference is statistically significant.
+    """
 
     quicker: str
     slower: str
@@ -196,7 +222,16 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
-    """All engines; written as ``engines.json``."""
+    """All engines; written as ``engines.json``.
+
+    Attributes:
+        runs, loads: the runs that are compared, and their loads.
+        measured: one per engine and k.
+        orders: by k, pairs of engines from the fastest to the slowest.
+        promises: by engine, the guarantee that its documentation gives.
+        warnings: sentences on settings that favor an engine, on replicas, link delays, workloads or
+            machines that differ, and on runs that are incomplete or left out.
+    """
 
     schema: int = SCHEMA
     runs: list[str]
@@ -216,7 +251,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
     engines = {run.manifest.engine: known(run.manifest.cluster.engine) for run in runs}
     return EngineComparison(
         runs=[run.manifest.run for run in runs],
-        loads=list(dict.fromkeys(load(run.rows[0]) for run in runs if run.rows)),
+        loads=list(dict.fromkeys(load(row) for run in runs for row in run.rows)),
         measured=measured,
         orders={
             k: _rank([result for result in measured if result.configuration.k == k]) for k in ks
@@ -224,8 +259,42 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
         promises={
             name: engine.promise for name, engine in engines.items() if engine and engine.promise
         },
-        warnings=sorted({text for run in runs for text in wording.flush_warnings(run.manifest)}),
+        warnings=[
+            *_mismatches(runs),
+            *_unequal_conditions(runs),
+            *(
+                f"{literal(run.manifest.cluster.engine)}: {wording.missing(run, '')}"
+                for run in runs
+                if run.manifest.status != "complete"
+            ),
+            *sorted({text for run in runs for text in wording.flush_warnings(run.manifest)}),
+        ],
     )
+
+
+def _mismatches(runs: Sequence[Run]) -> list[str]:
+    """Return a warning if the replicas differed after any trial, even a discarded one."""
+    names = sorted({run.manifest.cluster.engine for run in runs if run.has_mismatch})
+    return [f"The replicas differ on {series(names)}."] if names else []
+
+
+def _unequal_conditions(runs: Sequence[Run]) -> list[str]:
+    """Return a warning if something besides the engine and the load can explain a difference."""
+    scenarios = [run.manifest.scenario for run in runs]
+    settings = ({str(each[name]) for each in scenarios if name in each} for name in LOAD)
+    conditions: dict[str, Collection[object]] = {
+        "link delays": {_delays(row) for run in runs for row in run.rows if row.followers},
+        "workloads": max({wording.workload(run.manifest) for run in runs}, *settings, key=len),
+        "machines": {run.manifest.machine.get("machine_id") for run in runs} - {None, ""},
+    }
+    names = [name for name, values in conditions.items() if len(values) > 1]
+    return [f"The runs are not comparable: their {series(names)} differ."] if names else []
+
+
+def _delays(row: TrialRow) -> object:
+    """Return the delays of each link if they differ, and otherwise their common range."""
+    links = sorted((link.delay_ms, link.ack_ms) for link in row.links)
+    return tuple(links) if len({*links}) > 1 else row.delay_ms or NO_DELAY_MS
 
 
 def _with_unique_name(result: Measured, taken: Collection[str]) -> Measured:
@@ -362,17 +431,13 @@ RANKING_CAPTION = (
 def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
-    warnings = cautions(
+    warnings = [*map(Caution, comparison.warnings)]
+    warnings += cautions(
         (result.engine, result.configuration.shown_ms.get("p50")) for result in measured
     )
-    warnings += map(Caution, comparison.warnings)
     if len(comparison.loads) > 1:
         loads = series(comparison.loads)
         warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))
-    if differing := {
-        result.engine for result in measured if result.configuration.parity == "mismatch"
-    }:
-        warnings.insert(0, Caution(f"The replicas differ on {series(sorted(differing))}."))
     at_largest_k = {result.engine: result for result in measured}.values()
     is_valid = not warnings and all(result.configuration.response_ms.p50 for result in measured)
     return Document(

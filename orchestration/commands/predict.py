@@ -37,15 +37,17 @@ class Prediction:
     """One write quorum.
 
     Attributes:
-        p50_ms: the median time that the links add to a write; `p99_ms` likewise.
+        p50_ms, p99_ms: the latency that the links add to a write.
         last: the follower whose acknowledgment most often completes the quorum; None with k = 0.
         last_share: the fraction of writes for which it does.
-        lost: the expected number of acknowledged writes that are lost, by which nodes are
-            partitioned; None if no follower remains. This is an average, so 0 is not a guarantee.
-        blocked_minutes: per year, with too few followers up, if they fail independently.
+        lost: the average number of acknowledged writes that are lost, if the leader fails alone,
+            with its zone or with one follower. It is None if no follower remains. 0 is not a
+            guarantee.
+        blocked_minutes: the expected minutes per year with fewer than k followers up, if they fail
+            independently, without zone failures.
+        commits_per_s_per_row: the limit for transactions that update the same row, which stays
+            locked while a commit waits; None if it does not wait.
         guarantees: what holds whatever the delays are.
-        commits_per_s_per_row: the most that transactions on one row can reach, because a commit
-            holds its row locks while it waits; None if it does not wait.
     """
 
     k: int
@@ -104,7 +106,7 @@ def predict(assumed: Assumptions, k: int) -> Prediction:
     p50_ms, p99_ms = wait.percentiles_ms([50, 99])
     shares = kth_ack_fractions(links, k, assumed.spacing_ms) if k else [0.0]
     last = shares.index(max(shares))
-    zone = f" (zone {links[last].zone})" if links[last].zone else ""
+    zone = f" (zone {links[last].zone})" if k and links[last].zone else ""
     down = min(1.0, assumed.outages * assumed.outage_s / 60 / MINUTES_PER_YEAR)
     return Prediction(
         k=k,

@@ -1,4 +1,4 @@
-"""A worker: sends a share of the load of a sweep, which may run on another machine."""
+"""A worker: sends a share of the load of `sweep` or `saturate`, perhaps on another machine."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import psutil
 
 from orchestration.config.custom_workload import URL_VARIABLE
+from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.errors import ClusterError, UsageError
 from orchestration.json_lines import ChannelError
 from orchestration.load.contract import user_folders
@@ -23,7 +24,7 @@ from orchestration.load.contract.locustfile import PROGRAM
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note
-from orchestration.trials.locust import locust_environment, locustfile_path
+from orchestration.trials.locust import SECRET_VARIABLE, locust_environment, locustfile_path
 from orchestration.trials.locust_process import describe_exit, locust_spawner
 from orchestration.trials.worker_protocol import (
     Began,
@@ -65,11 +66,18 @@ def work(sweep: Address) -> int:
         _connect(sweep) as channel,
     ):
         print_note(
-            f"Connected to the sweep at {sweep}. Press Ctrl-C to stop this worker, which "
+            f"Connected to {sweep}. Press Ctrl-C to stop this worker, which "
             "invalidates the running trial."
         )
-        _Worker(sweep.host, Path(folder), spawn, channel).serve()
-    print_note(f"The sweep at {sweep} has ended.")
+        worker = _Worker(sweep.host, Path(folder), spawn, channel)
+        worker.serve()
+    if worker.has_been_used:
+        print_note(f"The run at {sweep} has ended.")
+    else:  # a spare worker cannot tell a run from another program
+        print_note(
+            f"{sweep} closed the connection before this worker ran a trial. Either the run did not "
+            "need it, or that is not the address in --master-bind."
+        )
     return 0
 
 
@@ -80,6 +88,7 @@ class _Worker:
         self._host, self._folder, self._spawn, self._channel = host, folder, spawn, channel
         self._log_path = folder / "locust.log"
         self._locust: Process | None = None
+        self.has_been_used = False
 
     def serve(self) -> None:
         """Handle the sweep's messages; return when it disconnects between trials."""
@@ -93,7 +102,7 @@ class _Worker:
         except ChannelError as error:
             if self._locust is not None:
                 raise ClusterError(
-                    "The connection to the sweep was lost during a trial. Restart the worker."
+                    "The connection to the run was lost during a trial. Restart the worker."
                 ) from error
         finally:
             self._stop_locust(0.0)
@@ -102,6 +111,7 @@ class _Worker:
         if isinstance(message, Refusal):
             raise UsageError(message.reason)
         if isinstance(message, Begin):
+            self.has_been_used = True
             self._begin(message)
         elif isinstance(message, End):
             self._stop_locust(GRACE_S)
@@ -133,6 +143,8 @@ class _Worker:
             *(("--", *message.arguments) if message.digest else ()),
         ]
         variables = locust_environment(self._folder)
+        if not variables.get(SECRET_VARIABLE):
+            variables[SECRET_VARIABLE] = variables.get(PASSWORD_VARIABLE, "")
         if message.database_url:
             variables[URL_VARIABLE] = message.database_url
         self._locust = self._spawn(command, variables, self._log_path, ())
@@ -182,6 +194,6 @@ def _connect(sweep: Address) -> WorkerChannel:
             return open_channel(socket.create_connection(sweep, CONNECT_TIMEOUT_S))
         except OSError as error:
             if (reason := error.strerror or str(error)) not in reasons:
-                print_note(f"Waiting for a sweep to start at {sweep} ({reason}).")
+                print_note(f"Waiting for a run to start at {sweep} ({reason}).")
                 reasons.add(reason)
             time.sleep(RETRY_S)

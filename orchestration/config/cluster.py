@@ -12,6 +12,7 @@ from orchestration.config import limits
 from orchestration.config.links import followers_of
 from orchestration.config.target import engine_of, engines_of
 from orchestration.engines.interface import registry
+from orchestration.engines.interface.address import scheme_of
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.spec import (
     NO_DELAY_MS,
@@ -102,12 +103,7 @@ class ClusterRequest:
 
     def over(self, base: Self) -> Self:
         """Return this request, completed by the settings of ``base`` that it does not exclude."""
-        if len(self.links or ()) > 1 and self.links != base.links:
-            base = replace(base, followers=None)
-        if self.attach_url is not None or self.engine is not None or self.place is not None:
-            base = replace(base, attach_url=None, engine=None, place=None)
-        if self.attach_url is not None:
-            base = replace(base, followers=None, links=None, delay_model=None)
+        base = self._without_other_size(self._without_other_cluster(base))
         overrides = {
             field.name: value
             for field in fields(self)
@@ -115,12 +111,45 @@ class ClusterRequest:
         }
         if self.quorums is not None:
             overrides["quorums_name"] = self.quorums_name
+        named = {_name_of(setting) for setting in self.settings}
+        kept = [setting for setting in base.settings if _name_of(setting) not in named]
+        overrides["settings"] = (*kept, *self.settings)
         return replace(base, **overrides)
+
+    def _without_other_cluster(self, base: Self) -> Self:
+        """Remove the engine, place and address of ``base`` if this request contradicts them."""
+        if self.settings and self.engine and self.selected_engine != base.selected_engine:
+            base = replace(base, settings=())
+        if self.attach_url is not None:
+            # Only the engine tells what an http address is.
+            is_alike = scheme_of(base.attach_url or "") == scheme_of(self.attach_url)
+            base = replace(base, engine=base.engine if is_alike else None, place=None)
+            return replace(base, followers=None, links=None, delay_model=None)
+        if self.engine is not None:
+            has_place = (
+                base.place in self.selected_engine.places and self.engine not in ENGINE_ALIASES
+            )
+            return replace(base, attach_url=None, place=base.place if has_place else None)
+        if self.place is not None:
+            engine = None if base.engine in ENGINE_ALIASES else base.engine
+            return replace(base, attach_url=None, engine=engine)
+        return base
+
+    def _without_other_size(self, base: Self) -> Self:
+        if len(self.links or ()) == 1 < len(base.links or ()):  # one delay for all of its followers
+            base = replace(base, followers=len(base.links or ()))
+        if self.sizes is not None or (len(self.links or ()) > 1 and self.links != base.links):
+            base = replace(base, followers=None)
+        if self.followers is not None:
+            base = replace(base, sizes=None)
+        if self.engine is not None and self.selected_engine.axis != base.selected_engine.axis:
+            base = replace(base, quorums=None, sizes=None)
+        return base
 
     def without_unused(self) -> tuple[Self, list[str]]:
         """Return this request without the options that have no effect, and a warning for each."""
         if self.attach_url is not None:
-            return self, []
+            return self._without_unused_by_existing()
         for_attach = {"--follower": self.follower_urls, "--password-file": self.password_file}
         warnings = [
             f"{option} is ignored, because it applies only to an existing cluster. To use one, "
@@ -129,6 +158,22 @@ class ClusterRequest:
             if value
         ]
         return replace(self, follower_urls=(), password_file=None), warnings
+
+    def _without_unused_by_existing(self) -> tuple[Self, list[str]]:
+        engine, request, warnings = self.selected_engine, self, []
+        if self.sizes is not None and engine.axis != "size":
+            request = replace(request, sizes=None)
+            warnings.append("--size is ignored, because an existing cluster has its own members.")
+        if self.replica_names and engine.axis == "size":
+            request = replace(request, replica_names=())
+            warnings.append(f"--replica is ignored, because every member of {engine.name} counts.")
+        if self.password_file and engine.token_variable:
+            request = replace(request, password_file=None)
+            warnings.append(
+                f"--password-file is ignored, because {engine.display_name} takes a token from "
+                f"the variable {engine.token_variable}."
+            )
+        return request, warnings
 
     def with_one_ack(self) -> tuple[Self, list[str]]:
         """Return this request with only its first acknowledgment level, and a warning if any."""
@@ -361,3 +406,7 @@ def parse_engine(text: str, name: str) -> str:
         if spelling in registry.all_engines() or spelling in registry.load_plugins():
             return registry.find(spelling).name
     raise bad_value(name, text, series(registry.all_engines(), "or"))
+
+
+def _name_of(setting: str) -> str:
+    return setting.partition("=")[0].strip()

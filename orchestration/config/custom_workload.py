@@ -32,19 +32,23 @@ class CustomWorkload:
     """A user's workload, as the manifest stores it.
 
     Attributes:
-        kind: "locust" for any Locust users, which form a closed loop; "key-value" for subclasses of
-            `KvUser`; "sql" for subclasses of `SqlUser`; "pgbench" for scripts of pgbench.
-        path: the absolute path of the file, or the name of a script that is built into pgbench.
-            Of several scripts it is the first. For Locust it can also be a folder, or several
-            paths with commas between them.
-        digest: the SHA-256 of the workload's files, in hexadecimal; "" if it has none.
-        host: the URL of the user's application; "" if the locustfile names it, or has none.
-        init: the absolute path of the SQL file that prepares a local cluster; "" for none.
-        arguments: further options for Locust or pgbench, one word each.
-        scripts: all scripts of pgbench, each like ``path`` and with its weight, such as "@3".
-            For Locust, the files that it found at ``path``, in its order.
-        scale: the scale factor of pgbench's own tables; None if the user gave none.
-        app: the shell command that starts the user's application; "" if the user starts it.
+        kind: ``locust`` for plain Locust users, which form a closed loop; ``key-value`` for
+            ``KvUser``; ``sql`` for ``SqlUser``; ``pgbench`` for scripts of pgbench.
+        path: the absolute path of the file, or the name of a script that is built into pgbench. Of
+            several scripts it is the first. For Locust it can also be a folder, or several paths
+            with commas between them.
+        digest: the SHA-256 of the workload's file, in hexadecimal. For several files, it is the
+            SHA-256 of their hashes. It is empty if there is no file.
+        host: the value of ``--host``; empty if the locustfile names the application's URL, or has
+            none.
+        init, init_digest: the absolute path and the SHA-256 of the ``--init`` file, which prepares
+            a local cluster; empty without one.
+        arguments: the words of ``--locust-options`` or ``--pgbench-options``.
+        scripts: all scripts of pgbench, each like ``path`` and with its weight, such as ``@3``. For
+            Locust, the files that it found at ``path``, in its order.
+        scale: the value of ``--scale``, for pgbench's own tables; None if the user gave none.
+        app: the shell command of ``--app``; empty if the user starts the application. Its output is
+            in the run's ``app.log``.
         app_folder: the absolute path of that command's working directory.
     """
 
@@ -193,11 +197,15 @@ def split_weight(script: str) -> tuple[str, str]:
     return name, script[len(name) :]
 
 
+def is_built_in_script(script: str, folder: Path) -> bool:
+    name, _ = split_weight(script)
+    return bool(re.fullmatch(r"[a-z-]+", name)) and not (folder / name).is_file()
+
+
 def script_beside(script: str, folder: Path) -> str:
     """Return a script with the path of its file in a folder, unless it names a built-in one."""
     name, weight = split_weight(script)
-    is_built_in = re.fullmatch(r"[a-z-]+", name) and not (folder / name).is_file()
-    return script if is_built_in else f"{(folder / name).absolute()}{weight}"
+    return script if is_built_in_script(script, folder) else f"{(folder / name).absolute()}{weight}"
 
 
 def locustfiles_beside(paths: Path, folder: Path) -> Path:

@@ -101,9 +101,8 @@ def make_goal(
     needed = SAMPLES_NEEDED.get(threshold.quantity, 1)
     operation = scenario.headline
     share = scenario.shares[operation]
-    lowest_per_s = max(
-        limits.RATE.low, requests_needed(SAMPLES_TO_SPARE * needed, share) / duration_s
-    )
+    requests = requests_needed(SAMPLES_TO_SPARE * needed, share, scenario.arrivals)
+    lowest_per_s = max(limits.RATE.low, requests / duration_s)
     # Rounded up to 0.1/s, so that the rate in the sentence below is high enough.
     enough_per_s = math.ceil(round(10 * lowest_per_s, 6)) / 10
     start_per_s = start_per_s or max(FIRST_RATE_PER_S, enough_per_s)

@@ -34,8 +34,10 @@ def cluster_options(spec: ClusterSpec, engine: Engine, acks: Sequence[str]) -> d
 
 def workload_options(custom: CustomWorkload) -> dict[str, object]:
     is_pgbench = custom.kind == "pgbench"
+    files = custom.scripts if is_pgbench and custom.scripts else custom.path
     return {
-        "--pgbench" if is_pgbench else "-f": custom.path,
+        "--pgbench" if is_pgbench else "-f": files,
+        "--scale": custom.scale,
         "--host": custom.host,
         "--app": custom.app,
         "--init": custom.init,

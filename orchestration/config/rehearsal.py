@@ -6,6 +6,7 @@ from typing import Final, Literal
 
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.interface import registry
+from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import count, series
@@ -58,3 +59,13 @@ def choose_cluster(request: ClusterRequest, k: int, faults: Collection[Fault]) -
             "of them is promoted. Raise --followers, or pass --faults one-standby,no-quorum."
         )
     return spec
+
+
+def cluster_for(fault: Fault, spec: ClusterSpec) -> ClusterSpec:
+    """Keep a fallback to asynchronous replication from ending ``no-quorum``, unless it was set."""
+    if fault != "no-quorum":
+        return spec
+    engine = find(spec.engine)
+    return replace(
+        spec, settings={**engine.parse_settings(engine.without_fallback), **spec.settings}
+    )

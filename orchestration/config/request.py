@@ -14,7 +14,12 @@ from orchestration.config import limits
 from orchestration.config.cluster import DEFAULT_FOLLOWERS, ClusterRequest
 from orchestration.config.cluster import FIELDS as CLUSTER_FIELDS
 from orchestration.config.custom_workload import FIELDS as CUSTOM_FIELDS
-from orchestration.config.custom_workload import CustomKind, CustomRequest, CustomWorkload
+from orchestration.config.custom_workload import (
+    CustomKind,
+    CustomRequest,
+    CustomWorkload,
+    is_built_in_script,
+)
 from orchestration.config.scenario import Scenario, Workload
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
 from orchestration.engines.interface import registry
@@ -165,8 +170,16 @@ class SweepRequest:
             for name in limits.LOAD
             if name in ignored and name in self.load
         ]
+        custom = self.custom
+        has_built_in_script = any(is_built_in_script(script, Path()) for script in custom.pgbench)
+        if custom.scale is not None and self.cluster.attach_url and has_built_in_script:
+            custom = replace(custom, scale=None)
+            warnings.append(
+                "--scale is ignored, because with a built-in script pgbench uses the scale of the "
+                "existing tables."
+            )
         cluster, cluster_warnings = self.cluster.without_unused()
-        request = replace(self, cluster=cluster, load=_without(self.load, ignored))
+        request = replace(self, cluster=cluster, custom=custom, load=_without(self.load, ignored))
         return request, warnings + cluster_warnings
 
     @property

@@ -32,6 +32,7 @@ WORKLOADS: tuple[Workload, ...] = get_args(BuiltInWorkload)
 HEADLINES = ("write", "read_modify_write", "read", ALL_REQUESTS)
 # The `attempt` of a trial that never counts.
 BURN_IN = 0
+LONGEST_BURN_IN_S = 10.0
 # Estimates for two cores: Locust's start and end around each trial, drawing the report, and writing
 # a workload's records before the first trial.
 TRIAL_OVERHEAD_S = 0.5
@@ -344,7 +345,10 @@ def burn_ins(scenario: Scenario) -> tuple[PlannedTrial, ...]:
         return ()
     by_k = sorted(plan(scenario), key=lambda trial: trial.k)
     largest = {scenario.cluster_of(trial): trial for trial in by_k}
-    return tuple(replace(trial, attempt=BURN_IN) for trial in largest.values())
+    duration_s = LONGEST_BURN_IN_S if (scenario.duration_s or 0.0) > LONGEST_BURN_IN_S else None
+    return tuple(
+        replace(trial, attempt=BURN_IN, duration_s=duration_s) for trial in largest.values()
+    )
 
 
 def runs(scenario: Scenario) -> set[PlannedTrial]:
@@ -352,18 +356,20 @@ def runs(scenario: Scenario) -> set[PlannedTrial]:
     return {scenario.run_of(trial) for trial in (*burn_ins(scenario), *plan(scenario))}
 
 
-def expected_trial_s(scenario: Scenario, k: int) -> float:
+def expected_trial_s(scenario: Scenario, k: int, duration_s: float | None = None) -> float:
     """Expected time of a trial at ``k``, without Locust's start and end."""
+    duration_s = duration_s or scenario.duration_s
     if scenario.total_requests is None:
-        return scenario.warmup_s + (scenario.duration_s or 0.0)
+        return scenario.warmup_s + (duration_s or 0.0)
     # The k-th of n uniform delays has the mean a + (b - a) k / (n + 1) (David and Nagaraja,
     # Order Statistics, 2003, 2.2).
     low, high = scenario.cluster.delay_ms or (0.0, 0.0)
     # On a fifo link a write waits for those of other clients: it takes about the longest delay.
     share = 1.0 if scenario.cluster.delay_model == "fifo" else k / (scenario.cluster.followers + 1)
     wait_s = (low + (high - low) * share) / 1_000 if k else 0.0
-    writes_s = scenario.total_requests * wait_s / (scenario.users or 1)
-    return min(writes_s + 1.0, scenario.warmup_s + (scenario.duration_s or writes_s + 1.0))
+    spacing_s = 1 / scenario.rate_per_s if scenario.rate_per_s else wait_s / (scenario.users or 1)
+    writes_s = scenario.total_requests * spacing_s
+    return min(writes_s + 1.0, scenario.warmup_s + (duration_s or writes_s + 1.0))
 
 
 def records_of(scenario: Scenario) -> tuple[int, int]:
@@ -378,7 +384,7 @@ def records_of(scenario: Scenario) -> tuple[int, int]:
 def records_bytes(scenario: Scenario) -> int:
     """Expected memory of all nodes for the workload's records."""
     keys, value_bytes = records_of(scenario)
-    nodes = (scenario.cluster.followers + 1) * len(scenario.acks)
+    nodes = sum(cluster.followers + 1 for cluster in scenario.clusters())
     return keys * (value_bytes + KEY_BYTES) * nodes
 
 
@@ -400,7 +406,7 @@ def expected_loading_s(scenario: Scenario) -> float:
     """Expected time to write the records once on each cluster."""
     keys, value_bytes = records_of(scenario)
     once_s = max(keys / LOADED_KEYS_PER_S, keys * value_bytes / LOADED_BYTES_PER_S)
-    return once_s * len(scenario.acks)
+    return once_s * len(scenario.clusters())
 
 
 def _remaining_runs(scenario: Scenario, done: Collection[PlannedTrial]) -> list[PlannedTrial]:
@@ -422,7 +428,9 @@ def quorum_commands(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> 
 def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> float:
     """Expected time of the trials that are not done, with their burn-ins and changes of k."""
     remaining = _remaining_runs(scenario, done)
-    trials_s = sum(expected_trial_s(scenario, run.k) + TRIAL_OVERHEAD_S for run in remaining)
+    trials_s = sum(
+        expected_trial_s(scenario, run.k, run.duration_s) + TRIAL_OVERHEAD_S for run in remaining
+    )
     changes_s = quorum_commands(scenario, done) * QUORUM_COMMAND_S
     return expected_loading_s(scenario) + trials_s + changes_s
 

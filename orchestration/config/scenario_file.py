@@ -30,7 +30,7 @@ from orchestration.config.links import parse_links, parse_zone, with_leader_zone
 from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.target import parse_target
-from orchestration.config.thresholds import parse_threshold
+from orchestration.config.thresholds import parse_thresholds
 from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
 from orchestration.input_files import SCENARIO, read_bytes
@@ -135,9 +135,15 @@ def _settings(value: Any, key: str) -> tuple[str, ...]:
 def _thresholds(value: Any, key: str) -> tuple[str, ...]:
     if not isinstance(value, list) or {*map(type, value)} - {str}:
         raise bad_value(key, value, "a list of strings")
-    for text in value:
-        parse_threshold(text, key)
+    parse_thresholds(value, key)
     return tuple(value)
+
+
+def _without_nul(text: str, key: str) -> str:
+    """No path or argument can have this character, which TOML can spell."""
+    if "\0" in text:
+        raise UsageError(f"{key} has a NUL character. Remove it")
+    return text
 
 
 def _text_of(parse: Callable[[str, str], Any]) -> Read:
@@ -149,13 +155,13 @@ def _text_of(parse: Callable[[str, str], Any]) -> Read:
                 f"{key} contains a password, which would be written to logs and reports. Remove "
                 "it, and let the workload read it from an environment variable"
             )
-        return parse(_of(str, "a string")(value, key), key)
+        return parse(_without_nul(_of(str, "a string")(value, key), key), key)
 
     return read
 
 
 def _file(value: Any, key: str, beside: Path = Path()) -> Path:
-    return beside / str(_of(str, "a path in quotes")(value, key))
+    return beside / _without_nul(_of(str, "a path in quotes")(value, key), key)
 
 
 def _locustfiles(value: Any, key: str, beside: Path = Path()) -> Path:
@@ -166,7 +172,7 @@ def _scripts(value: Any, key: str, beside: Path = Path()) -> tuple[str, ...]:
     scripts = value if isinstance(value, list) else [value]
     if {*map(type, scripts)} != {str}:
         raise bad_value(key, value, "a path or a name in quotes, or a list of them")
-    return tuple(script_beside(script, beside) for script in scripts)
+    return tuple(script_beside(_without_nul(script, key), beside) for script in scripts)
 
 
 TABLES = ("cluster", "load", "sweep")

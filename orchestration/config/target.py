@@ -12,12 +12,13 @@ from itertools import chain
 from orchestration import shell
 from orchestration.config.application import command_has_password
 from orchestration.engines.interface import registry
-from orchestration.engines.interface.address import scheme_of
+from orchestration.engines.interface.address import AddressUse, scheme_of, unused_in
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.probe import probe_class
 from orchestration.errors import UsageError
 from orchestration.load.contract.passwords import has_password, mask
 from orchestration.system import network
+from orchestration.system.terminal import print_problem
 from orchestration.text import series
 
 PASSWORD_VARIABLE = "QUORUMETER_PASSWORD"  # noqa: S105 - the name of the variable, not a secret
@@ -71,10 +72,12 @@ def parse_target(text: str, name: str) -> str:
         return network.parse_load_url(text, name)
     if (engine := engine_of(text)) is None:
         raise _form_error(name, registry.all_engines().values(), "the built-in store and etcd")
-    return engine.parse_address(text, name)
+    address = engine.parse_address(text, name)
+    _warn_of_unused(engine, text, name, "load")
+    return address
 
 
-def parse_probe_address(text: str, name: str) -> str:
+def parse_probe_address(text: str, name: str, use: AddressUse = "drill") -> str:
     """Like `parse_target`, for `drill`, which accepts more of what an application's URL can say."""
     if has_password(text):
         raise _password_error(name)
@@ -82,7 +85,16 @@ def parse_probe_address(text: str, name: str) -> str:
         supported = (engine for engine in registry.all_engines().values() if engine.probe)
         raise _form_error(name, supported, "the built-in store")
     engine = engine_at(text)
-    return probe_class(engine).parse_address(engine, text, name)
+    address = probe_class(engine).parse_address(engine, text, name)
+    _warn_of_unused(engine, text, name, use)
+    return address
+
+
+def _warn_of_unused(engine: Engine, text: str, name: str, use: AddressUse) -> None:
+    """Take the address as it was typed, because the stored one may lack those parameters."""
+    if unused := unused_in(text, engine.unused_parameters(use)):
+        noun, verb = ("parameters", "have") if unused[1:] else ("parameter", "has")
+        print_problem(f"{name}: the {noun} {series(unused)} {verb} no effect on this command.")
 
 
 def engine_at(address: str) -> Engine:

@@ -1,16 +1,14 @@
-"""The grammar of thresholds such as ``p99 < 50ms at k=3``, and the names of operations.
+"""The grammar of limits, for ``--threshold``, ``--slo`` and ``--require``; and operations' names.
 
-``QUANTITY [of OPERATION] COMPARISON NUMBER UNIT [at k=LIST]``. The quantities are ``mean``, ``max``
-and any percentile of the response time, such as ``p99`` or ``p99.9`` (``us``, ``ms``, ``s``), the
-fraction of failed requests, ``errors`` (``%``), and the achieved ``rate`` (``/s``). Comparisons are
-``<``, ``<=``, ``>`` and ``>=``. Without ``of``, the operation is the headline of reports: writes,
-if the workload has any. A request of a custom workload is named in quotes: ``of "POST /checkout"``.
-Without ``at``, the threshold applies to every k of a run.
+Limits such as ``p99 < 50ms at k=3`` are joined by "and" or a comma. Each has the form
+``QUANTITY [of OPERATION] COMPARISON NUMBER UNIT [at k=LIST]``. Comparisons are ``<``, ``<=``, ``>``
+and ``>=``, and ``=0`` needs no unit. Without ``of``, the operation is the headline of reports:
+writes, if the workload has any. A request of a custom workload is named in quotes:
+``of "POST /checkout"``. Without ``at``, a threshold applies to every k of a run.
 """
 
 from __future__ import annotations
 
-import math
 import operator
 import re
 from dataclasses import dataclass
@@ -18,16 +16,23 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from orchestration.config import limits
+from orchestration.config.quantities import (
+    PERCENTILE,
+    SYNONYMS,
+    TIME,
+    QuantityUnits,
+    Unit,
+    units_of,
+)
 from orchestration.errors import UsageError
 from orchestration.text import series
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 
 # From best to worst: a threshold has the worst status of its checks.
 ThresholdStatus = Literal["passed", "unclear", "unknown", "breached"]
-Unit = Literal["ms", "%", "/s", ""]
 
 EXAMPLE: Final = "p99 < 50ms at k=3"
 MAX_CHARACTERS: Final = 200
@@ -40,24 +45,9 @@ COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     ">": operator.gt,
 }
 
-
-class QuantityUnits(NamedTuple):
-    """A quantity's base unit, the factor of each accepted unit, and its largest value."""
-
-    unit: Unit
-    factors: Mapping[str, float]
-    largest: float = math.inf
-
-
-# The recorder's histograms end at an hour.
-TIME = QuantityUnits("ms", {"us": 0.001, "ms": 1.0, "s": 1_000.0}, 3_600_000.0)
-# All other quantities are response times.
-_QUANTITY_UNITS: Final[Mapping[str, QuantityUnits]] = {
-    "errors": QuantityUnits("%", {"%": 1.0}, 100.0),
-    "rate": QuantityUnits("/s", {"/s": 1.0}, limits.RATE.high),
-}
-_QUANTITY = re.compile(r"(?:mean|max|errors|rate|p[1-9]\d?(?:\.\d{1,3})?)\b")
-QUANTITIES: Final = "mean, max, errors, rate or a percentile such as p99 or p99.9"
+_WORD = re.compile(r"[a-z][\w./]*")
+# Nothing that is measured can be negative.
+_IS_ZERO = re.compile(r"==?\s*0+(?:\.0*)?(?![\d.])\s*(?:ms\b|s\b|%)?")
 _OF = re.compile(r"of\b")
 _QUOTE = re.compile("[\"']")
 _QUOTED = re.compile(r"""(["'])(?:(?!\1)[^\\]|\\.)+\1""")
@@ -66,6 +56,22 @@ _K_IS = re.compile(r"k\s*=")
 _PART = r"\d+(?:\s*-\s*\d+)?"
 _LIST = re.compile(rf"{_PART}(?:\s*,\s*{_PART})*")
 _END = re.compile(r"$")
+# A comma before a number continues a list of k.
+_QUOTED_OR_JOINT = re.compile(rf"{_QUOTED.pattern}|(?P<joint>\s+and\s+|,(?!\s*\d))")
+
+
+class Measured(NamedTuple):
+    """The quantities that an option accepts, and a valid value of that option.
+
+    Only trials have every percentile, and results for "of" and "at" to select from.
+    """
+
+    quantities: Collection[str]
+    example: str
+    is_of_trials: bool = False
+
+
+_OF_TRIALS: Final = Measured(("mean", "max", "errors", "rate"), EXAMPLE, is_of_trials=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,10 +79,10 @@ class Threshold:
     """One objective.
 
     Attributes:
-        quantity: mean, max or a percentile (p99, p99.9) of the response time, errors, or rate.
+        quantity: one of `QUANTITIES`, or a percentile (p99, p99.9) of the response time.
         comparison: ``<``, ``<=``, ``>`` or ``>=``.
         value: the number that was written, in ``written_unit``.
-        written_unit: us, ms or s of a response time, % of errors, /s of a rate.
+        written_unit: one of the quantity's units.
         quorums: the write quorums that the threshold is for, ascending; None for all.
         operation: the operation whose response time is meant; empty for the headline of reports.
         request: the name of a custom workload's request, in place of an operation.
@@ -121,28 +127,39 @@ class Threshold:
 
     @property
     def _kind(self) -> QuantityUnits:
-        return _QUANTITY_UNITS.get(self.quantity, TIME)
+        return units_of(self.quantity)
+
+
+def split_limits(text: str) -> Iterator[str]:
+    """Yield the limits that a text joins. All of them must be met."""
+    start = 0
+    for match in _QUOTED_OR_JOINT.finditer(text):
+        if match["joint"]:
+            yield text[start : match.start()].strip()
+            start = match.end()
+    yield text[start:].strip()
 
 
 def parse_thresholds(texts: Sequence[str], name: str) -> tuple[Threshold, ...]:
     """The thresholds in these texts, each once."""
-    if len(texts) > MAX_THRESHOLDS:
+    parts = [part for text in texts for part in split_limits(text)]
+    if len(parts) > MAX_THRESHOLDS:
         raise UsageError(
-            f"{name} has {len(texts)} thresholds, but at most {MAX_THRESHOLDS} are allowed."
+            f"{name} has {len(parts)} thresholds, but at most {MAX_THRESHOLDS} are allowed."
         )
-    return tuple(dict.fromkeys(parse_threshold(text, name) for text in texts))
+    return tuple(dict.fromkeys(parse_threshold(part, name) for part in parts))
 
 
-def parse_threshold(text: str, name: str) -> Threshold:
-    """Parse a threshold such as ``p99 < 50ms at k=3``. Whitespace between tokens is optional.
+def parse_threshold(text: str, name: str, measured: Measured = _OF_TRIALS) -> Threshold:
+    """Parse one limit, such as ``p99 < 50ms at k=3``. Whitespace between tokens is optional.
 
     ``name`` is the option, or the place in a file, with which an error begins.
     """
-    reader = Reader(text, name)
-    quantity = _normalize_quantity(reader.take(_QUANTITY, QUANTITIES))
-    kind = _QUANTITY_UNITS.get(quantity, TIME)
+    reader = Reader(text, name, measured.example)
+    quantity = _take_quantity(reader, measured)
+    kind = units_of(quantity)
     operation = request = ""
-    if reader.has(_OF):
+    if measured.is_of_trials and reader.has(_OF):
         if kind is not TIME:
             raise reader.error(f"{quantity} always covers all requests, so it cannot have an 'of'")
         reader.take(_OF, "of")
@@ -153,7 +170,7 @@ def parse_threshold(text: str, name: str) -> Threshold:
             expected = f"{series(OPERATIONS, 'or')}, or a request's name in quotes"
             operation = reader.take(_any_of(OPERATIONS), expected)
     comparison, value, unit = reader.take_bound(quantity, kind)
-    quorums = None if reader.has(_END) else _take_quorums(reader)
+    quorums = _take_quorums(reader) if measured.is_of_trials and not reader.has(_END) else None
     reader.take_end()
     return Threshold(quantity, comparison, value, unit, quorums, operation, request)
 
@@ -163,10 +180,17 @@ def quoted(request: str) -> str:
     return '"{}"'.format(re.sub(r'["\\]', r"\\\g<0>", request))
 
 
-def _normalize_quantity(quantity: str) -> str:
-    """The normal spelling of a percentile: p99 for p99.0."""
-    if quantity[1:2].isdigit():
-        return f"p{Decimal(quantity[1:]).normalize():f}"
+def _take_quantity(reader: Reader, measured: Measured) -> str:
+    """Return its normal spelling, such as p99 for p99.0."""
+    percentiles = ["a percentile such as p99 or p99.9"] if measured.is_of_trials else []
+    synonyms = [name for name, quantity in SYNONYMS.items() if quantity in measured.quantities]
+    expected = series([*measured.quantities, *synonyms, *percentiles], "or")
+    quantity = reader.take(_WORD, expected)
+    if is_percentile := PERCENTILE.fullmatch(quantity):
+        quantity = f"p{Decimal(quantity[1:]).normalize():f}"
+    quantity = SYNONYMS.get(quantity, quantity)
+    if quantity not in measured.quantities and not (is_percentile and percentiles):
+        raise reader.wrong(expected)
     return quantity
 
 
@@ -191,7 +215,7 @@ def _any_of(words: Iterable[str]) -> re.Pattern[str]:
 class Reader:
     """A tokenizer whose errors give the position and an example."""
 
-    def __init__(self, text: str, name: str, example: str = EXAMPLE) -> None:
+    def __init__(self, text: str, name: str, example: str) -> None:
         self._text = text
         self._name = name
         self._example = example
@@ -215,11 +239,11 @@ class Reader:
         self._rest_start = match.end()
         return match[0]
 
-    def take_word(self, words: Iterable[str]) -> str:
-        return self.take(_any_of(words), series(words, "or"))
-
     def take_bound(self, quantity: str, kind: QuantityUnits) -> tuple[str, float, str]:
         """Comparison, number and unit of a quantity."""
+        if self.has(_IS_ZERO):
+            self.take(_IS_ZERO, "=0")
+            return "<=", 0.0, kind.unit
         comparison = self.take(_any_of(COMPARISONS), "<, <=, > or >=")
         value = float(self.take(_NUMBER, "a number"))
         units = series(kind.factors, "or")

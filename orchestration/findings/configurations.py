@@ -51,7 +51,13 @@ RunVerdict = Literal["valid", "violated", "unknown"]
 
 
 class Latency(TrialLatency, frozen=True):
-    """The statistics of one quantity in ms, averaged over trials, with 95% intervals."""
+    """The statistics of one quantity in ms, averaged over trials, with 95% intervals.
+
+    Attributes:
+        mean, p50, p95, p99: the mean over trials of each trial's statistic.
+        max: the largest value in any trial.
+        ci95: the 95% confidence interval ``[low, high]`` of each statistic.
+    """
 
     ci95: dict[str, tuple[float, float] | None] = msgspec.field(default_factory=dict)
 
@@ -62,18 +68,25 @@ class Latency(TrialLatency, frozen=True):
 
 
 class Difference(Latency, frozen=True):
-    """Paired differences from a baseline, over the blocks that have a trial of both."""
+    """Paired differences from a baseline, over the blocks that have a trial of both.
+
+    Attributes:
+        against, blocks: the k that it is compared with, and the number of pairs.
+    """
 
     against: int = 0
     blocks: int = 0
 
 
 class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One operation over all trials: successes, errors by code, response times.
+    """One operation over all trials.
 
     Attributes:
-        cost_ms: What this k adds to a request of a custom workload.
-        too_few_for: The statistics for which a trial had too few of these requests.
+        ok: successful requests.
+        errors: failed requests, by error code.
+        cost_ms: the latency that this k adds to a request of a custom workload, if it is known.
+        too_few_for: the statistics for which a trial had too few of these requests.
+        shown_ms, shown_cost_ms: as in a configuration.
     """
 
     ok: int
@@ -86,7 +99,14 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
-    """The requests per second of a closed loop and of its baseline, over their common blocks."""
+    """The requests per second of a closed loop and of its baseline, over their common blocks.
+
+    Attributes:
+        against, blocks: the k that it is compared with, and the number of their common blocks.
+        base_rate, rate: requests per second at the k in ``against``, and at this k.
+        percent: the change.
+        ci95: its 95% confidence interval.
+    """
 
     against: int
     blocks: int
@@ -101,6 +121,41 @@ class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The results of all trials of one configuration.
+
+    Attributes:
+        ack: the acknowledgment level.
+        operation: the operation that the latencies describe: ``write``, or ``read_modify_write`` or
+            ``read`` in a workload without writes, or ``all`` for all requests of a custom workload.
+        rate: None in a closed loop.
+        users: None in an open loop.
+        status: the status.
+        reason: why the status is not ``ok``.
+        trials: the number of trials.
+        samples, headline_ok: successful requests after the warm-up: all of them, and those of
+            ``operation``.
+        dropped, unfinished: requests that were not sent, and requests that were in flight when the
+            run was stopped.
+        offered_rate, achieved_rate: scheduled and successful requests per second, averaged over
+            trials.
+        errors: failed requests, by error code.
+        parity: the worst replica check. It is ``none`` if no replica was checked.
+        response_ms, service_ms, send_delay_ms, uncorrected_ms: latency, service time, scheduling
+            lag and uncorrected latency.
+        theory_ms: the predicted latency.
+        theory_mean_error_ms: the standard error of its mean.
+        residual_ms: the overhead: latency minus predicted latency.
+        cost_ms: the added latency compared with the smallest k, paired by block.
+        disk_cost_ms: the added latency compared with the same k acknowledged from memory, paired by
+            block.
+        operations: each other operation. For a custom workload, they are the request names.
+        notes: sentences on missing values and on replicas that differ.
+        remarks: the same notes as data.
+        throughput: only for a custom workload in a closed loop.
+        shown_ms: for display only: each measured statistic.
+        shown_cost_ms: for display only: the added mean.
+    """
+
     scenario: str
     k: int
     ack: str
@@ -130,9 +185,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     operations: dict[str, Operation]
     notes: list[str]
     remarks: list[Note]
-    """The notes as codes and values."""
     throughput: ThroughputChange | None = None
-    """Only of a custom workload in a closed loop."""
     shown_ms: dict[str, Shown] = {}
     shown_cost_ms: Shown | None = None
 

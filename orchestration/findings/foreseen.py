@@ -25,7 +25,30 @@ ANY_LATENCY: Final = Threshold("mean", "<", math.inf, "s")
 
 def foreseen(scenario: Scenario) -> list[str]:
     """Return warnings on what a planned run cannot determine, each with a remedy."""
-    return [*_too_slow(scenario), *_too_short(scenario)]
+    return [
+        *_too_slow(scenario),
+        *_too_short(scenario),
+        *_unmeasured(scenario),
+        *_unreadable(scenario),
+    ]
+
+
+def _unreadable(scenario: Scenario) -> Iterator[str]:
+    has_single_member = any(not cluster.followers for cluster in scenario.clusters())
+    if scenario.read_from == "followers" and has_single_member:
+        yield (
+            "The trials with 1 member will fail, because it has no follower to read from. Remove 1 "
+            "from --size, or omit --read-from."
+        )
+
+
+def _unmeasured(scenario: Scenario) -> Iterator[str]:
+    for threshold in parse_thresholds(scenario.thresholds, "--threshold"):
+        if absent := set(threshold.quorums or ()) - set(scenario.quorums):
+            yield (
+                f"The threshold {threshold.text} cannot pass, because k={format_quorums(absent)} "
+                "is not measured. Change the threshold or --k."
+            )
 
 
 def _too_short(scenario: Scenario) -> Iterator[str]:

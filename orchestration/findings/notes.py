@@ -26,7 +26,7 @@ class Note(msgspec.Struct, frozen=True):
     """A remark on one configuration.
 
     Attributes:
-        engine: whose terms the text uses.
+        engine: the engine whose terms the text uses.
         missing: the statistics that are not reported for this reason.
     """
 

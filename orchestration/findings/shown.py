@@ -20,7 +20,14 @@ _UNDERSTATING: Final = frozenset({Code.MANY_ERRORS, Code.UNANSWERED, Code.QUORUM
 
 
 class Shown(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A value in ms. A marked one has no interval, which would not cover its distortion."""
+    """A value in ms, as reports show it.
+
+    Attributes:
+        ci95: the 95% confidence interval. A marked value has none, because it would not cover the
+            distortion.
+        mark: set if the value is not valid.
+        reasons: why it is marked.
+    """
 
     value: float
     ci95: tuple[float, float] | None = None

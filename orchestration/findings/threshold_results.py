@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 import msgspec
 from msgspec.structs import asdict
 
+from orchestration.analysis.intervals import Interval, compare_with_limit
 from orchestration.analysis.stats import (
     FIGURES,
     NS_PER_MS,
@@ -21,10 +22,10 @@ from orchestration.analysis.stats import (
     percentiles_ns,
 )
 from orchestration.config.limits import format_quorums
+from orchestration.config.quantities import Unit
 from orchestration.config.thresholds import (
     Threshold,
     ThresholdStatus,
-    Unit,
     parse_thresholds,
     quoted,
 )
@@ -51,12 +52,20 @@ NAMES_SUGGESTED: Final = 3
 
 
 class Check(ConfigurationKey, frozen=True, kw_only=True):
+    """A threshold's result for one configuration.
+
+    Attributes:
+        measured: the measured value.
+        ci95: its 95% confidence interval.
+        reason: why there is no value.
+        obstacle: the same in short: the status of the configuration, or the missing statistic.
+    """
+
     status: ThresholdStatus
     measured: float | None = None
     ci95: tuple[float, float] | None = None
     reason: str = ""
     obstacle: str = ""
-    """Why nothing was measured: the status of the configuration, or the missing statistic."""
 
 
 class _Unmeasured(NamedTuple):
@@ -67,6 +76,15 @@ class _Unmeasured(NamedTuple):
 
 
 class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of one threshold.
+
+    Attributes:
+        text: for example ``p99 < 50ms at k=3``, which has the ``limit`` 50 and the ``unit`` ``ms``.
+        status: the worst result of its checks.
+        reason: which configurations are missing.
+        checks: one per configuration.
+    """
+
     text: str
     status: ThresholdStatus
     limit: float
@@ -76,18 +94,24 @@ class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def evaluate_all(
-    texts: Sequence[str], configurations: Sequence[Configuration], rows: Sequence[TrialRow]
+    texts: Sequence[str],
+    configurations: Sequence[Configuration],
+    rows: Sequence[TrialRow],
+    planned: Sequence[int] = (),
 ) -> list[ThresholdResult]:
     return [
-        evaluate(threshold, configurations, rows)
+        evaluate(threshold, configurations, rows, planned)
         for threshold in parse_thresholds(texts, "A threshold of the run")
     ]
 
 
 def evaluate(
-    threshold: Threshold, configurations: Sequence[Configuration], rows: Sequence[TrialRow]
+    threshold: Threshold,
+    configurations: Sequence[Configuration],
+    rows: Sequence[TrialRow],
+    planned: Sequence[int] = (),
 ) -> ThresholdResult:
-    """Evaluate one threshold.
+    """Evaluate one threshold, at its own values of k or else at all that were ``planned``.
 
     The status is ``unknown`` if a selected configuration has no valid result. It is ``unclear`` if
     the limit lies within the 95% interval, so that another run might fall on the other side. A
@@ -102,7 +126,7 @@ def evaluate(
         if not no_request and (wanted is None or configuration.k in wanted)
     ]
     reason = no_request or _why_absent(
-        wanted, {configuration.k for configuration in configurations}
+        wanted or planned, {configuration.k for configuration in configurations}
     )
     statuses: set[ThresholdStatus] = {check.status for check in checks}
     return ThresholdResult(
@@ -143,8 +167,8 @@ def why_no_request(threshold: Threshold, rows: Sequence[TrialRow]) -> str:
     return f"no request is named {quoted(threshold.request)}{hint}"
 
 
-def _why_absent(wanted: Sequence[int] | None, measured: set[int]) -> str:
-    absent = set(wanted or ()) - measured
+def _why_absent(wanted: Sequence[int], measured: set[int]) -> str:
+    absent = set(wanted) - measured
     if absent:
         return f"k={format_quorums(absent)} was not measured"
     return "" if measured else "nothing was measured"
@@ -162,14 +186,9 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
             reason=f"{value.obstacle}: {value.details}",
             obstacle=value.obstacle,
         )
-    status: ThresholdStatus
-    is_met = [threshold.is_met_by(end) for end in (value.value, *(value.interval or ()))]
-    if all(is_met):
-        status = "passed"
-    elif any(is_met):
-        status = "unclear"
-    else:
-        status = "breached"
+    ends = value.value, *(value.interval or ())
+    result = compare_with_limit(Interval(min(ends), max(ends)), threshold.is_met_by)
+    status: ThresholdStatus = "unclear" if result == "unknown" else result
     return Check(
         **asdict(configuration.key), status=status, measured=value.value, ci95=value.interval
     )
@@ -220,7 +239,7 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Estimate 
     """
     if (
         configuration.rate is not None
-        and configuration.status == "ok"
+        and configuration.status in {"ok", "machine-bound"}
         and all(row.offered for row in trials)
     ):
         return estimate([configuration.rate * row.samples / row.offered for row in trials])
@@ -232,16 +251,15 @@ def _response_time(
     threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
     name = threshold.quantity
-    operation = threshold.operation or configuration.operation
+    operation = threshold.request or threshold.operation or configuration.operation
     if configuration.status != "ok":
         return _Unmeasured(configuration.status, configuration.reason)
     reported = name if name in FIGURES else _next_lower(name)
-    if threshold.request:
-        operation = threshold.request
+    if threshold.request or operation != configuration.operation:
         rows = [with_headline(row, operation) for row in trials]
         if refused := refusal(rows, reported):
             return _Unmeasured(f"no {reported}", refused.why(rows[0].engine))
-    elif operation == configuration.operation:
+    else:
         value: float | None = getattr(configuration.response_ms, reported)
         if value is None:
             return _Unmeasured(f"no {reported}", why_missing(configuration.remarks, reported))

@@ -34,9 +34,14 @@ def engine_of(manifest: Manifest) -> Engine:
     return recorded_engine(manifest.cluster.engine)
 
 
+def members(manifest: Manifest, k: int) -> str:
+    """Return the size of a cluster whose quorum is a majority. An existing one can be even."""
+    return count(manifest.followers + 1 if manifest.cluster.attached else 2 * k + 1, "member")
+
+
 def ack_meaning(ack: str, engine: str) -> str:
     """Return what an acknowledgment guarantees about a follower, as a clause."""
-    meanings = {str(level): text for level, text in recorded_engine(engine).acks.items()}
+    meanings = {str(level): text for level, text in recorded_engine(engine).all_acks.items()}
     meanings.update(_OTHER_ACKS)
     texts = [
         meanings.get(level, f"the engine's own definition of {level} applies")

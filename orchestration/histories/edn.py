@@ -37,9 +37,14 @@ _NUMBER = re.compile(r"([+-]?\d+(?:\.\d*)?(?:[eE][+-]?\d+)?)[NM]?", re.ASCII)
 _SKIPPED = re.compile(rf"({_STRING}|\\.)|;[^\n]*|\#[\w.\-/]+", re.DOTALL | re.ASCII)
 _HIDING = re.compile(rf"{_STRING}|\\.|(\#_)", re.DOTALL)
 _BRACKET = re.compile(rf"{_STRING}|\\.|[()\[\]{{}}]", re.DOTALL)
+_QUOTED = re.compile(rf"{_STRING}|\\.", re.DOTALL)
+_BRACKET_OR_BLANK = re.compile(rf"{_BRACKET.pattern}|\#[\w.\-/]+\s*|(\s)", re.DOTALL)
+_NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b"()[]{}")
+_USUAL_DEPTH = 8
 _LINE_OF_MAP = re.compile(r"\n\s*\{")
 _CLOSES = {"(": ")", "[": "]", "{": "}"}
 _PIECE = 1 << 20
+_INVALID = "the file is not valid EDN"
 _NAMED = {"nil": "null", "true": "true", "false": "false"}
 
 
@@ -55,10 +60,21 @@ def read_edn(text: str) -> tuple[Iterator[Any], bool]:
         )
     if ";" in text or "#" in text:
         text = _SKIPPED.sub(r"\1", text)
+    opened = [] if _is_plainly_balanced(text) else _open_brackets(text)
     try:
-        return _values(_to_json(text)), False
-    except msgspec.DecodeError:
-        return _values(_to_json(_without_open(text))), True
+        return _values(_to_json(_without_open(text, opened) if opened else text)), bool(opened)
+    except (msgspec.DecodeError, json.JSONDecodeError):
+        raise HistoryError(_INVALID) from None
+
+
+def first_value(text: str) -> str:
+    """Return the value with which a text begins. What follows after a blank need not be EDN."""
+    depth = 0
+    for token in _BRACKET_OR_BLANK.finditer(text):
+        if token[1] and not depth:
+            return text[: token.start()]
+        depth += (token[0] in _CLOSES) - (token[0] in _CLOSES.values())
+    return text
 
 
 def _values(data: bytes) -> Iterator[Any]:
@@ -68,11 +84,14 @@ def _values(data: bytes) -> Iterator[Any]:
     is_map = f'["{MAP}"'.encode()
 
     def generate() -> Iterator[Any]:
-        for part in map(bytes, parts):
-            if part[:1] == b"[" and not part.startswith(is_map):
-                yield from map(decode, msgspec.json.decode(part, type=list[msgspec.Raw]))
-            else:
-                yield decode(part)
+        try:
+            for part in map(bytes, parts):
+                if part[:1] == b"[" and not part.startswith(is_map):
+                    yield from map(decode, msgspec.json.decode(part, type=list[msgspec.Raw]))
+                else:
+                    yield decode(part)
+        except msgspec.DecodeError:  # a number is out of range
+            raise HistoryError(_INVALID) from None
 
     return generate()
 
@@ -142,8 +161,19 @@ def _between(text: str) -> str:
     return "".join([*parts, comma])
 
 
-def _without_open(text: str) -> str:
-    """Drop an unclosed map at the end of a text. Any other syntax problem is an error."""
+def _is_plainly_balanced(text: str) -> bool:
+    """A fast test that spares most files `_open_brackets`. It may fail for deep nesting."""
+    brackets = _QUOTED.sub("", text).encode().translate(None, _NO_BRACKETS)
+    for pair in (b"()", b"[]", b"{}") * _USUAL_DEPTH:
+        brackets = brackets.replace(pair, b"")
+    return not brackets
+
+
+def _open_brackets(text: str) -> list[int]:
+    """Return the offsets of the brackets that are never closed. Others must match.
+
+    The JSON parser cannot check that, because all brackets are translated to those of an array.
+    """
     opened: list[int] = []
     for token in _BRACKET.finditer(text):
         if token[0] in _CLOSES:
@@ -155,8 +185,11 @@ def _without_open(text: str) -> str:
                 if offset is not None:
                     problem = f"does not match the {text[offset]} on line {_line(text, offset)}"
                 raise HistoryError(f"the {token[0]} on line {_line(text, token.start())} {problem}")
-    if not opened:
-        raise HistoryError("the file is not valid EDN")
+    return opened
+
+
+def _without_open(text: str, opened: list[int]) -> str:
+    """Drop an unclosed map at the end of a text, and close the collections around it."""
     offset = next((offset for offset in opened if text[offset] == "{"), len(text))
     if _LINE_OF_MAP.search(text, offset):
         raise HistoryError(f"the {{ on line {_line(text, offset)} is never closed")

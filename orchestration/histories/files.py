@@ -15,7 +15,7 @@ import msgspec
 
 from orchestration import input_files
 from orchestration.histories import jepsen
-from orchestration.histories.edn import read_edn
+from orchestration.histories.edn import first_value, read_edn
 from orchestration.histories.operation import History, HistoryError, Operation, excerpt
 from orchestration.input_files import HISTORY, join_chunks, within_limits
 
@@ -29,6 +29,7 @@ _GZIP = b"\x1f\x8b"
 _GZIP_BITS = 16 + zlib.MAX_WBITS
 _GZIP_PIECE_BYTES = 4096  # expands to at most 4 MiB
 CUT = "the file contains a truncated operation, which was skipped"
+_REST = "the data after the gzip content was skipped. To check it too, gzip it before you append it"
 
 
 def read_history(path: str | Path) -> list[Operation]:
@@ -38,8 +39,9 @@ def read_history(path: str | Path) -> list[Operation]:
 def read(path: Path) -> History:
     """Read a file, or standard input if it is called ``-``."""
     try:
-        data, is_cut = _unzipped(_read_bytes(path), path)
-        return _with_cut(parse(data), is_cut=is_cut)
+        data, notes = _unzipped(_read_bytes(path), path)
+        history = parse(data)
+        return history._replace(notes=(*dict.fromkeys((*notes, *history.notes)),))
     except input_files.FileLimitError as error:
         raise HistoryError(input_files.why_unreadable(path, error)) from error
     except zlib.error as error:
@@ -61,15 +63,17 @@ def _read_bytes(path: Path) -> bytes:
     return join_chunks(within_limits(input_files.chunks_of(sys.stdin.buffer), path, HISTORY))
 
 
-def _unzipped(data: bytes, path: Path) -> tuple[bytes, bool]:
-    """The content of a file, and whether its end is missing, such as after a crash."""
+def _unzipped(data: bytes, path: Path) -> tuple[bytes, list[str]]:
+    """The content of a file, and notes on what it lacks, such as its end after a crash."""
     if not data.startswith(_GZIP):
-        return data, False
+        return data, []
     content = _GzipContent(data)
     # A small file can expand beyond the memory, so a first pass only checks the limits.
     for _ in within_limits(content, path, HISTORY):
         pass
-    return join_chunks(content), content.is_cut
+    unzipped = join_chunks(content)
+    notes = {CUT: content.is_cut, _REST: content.has_rest}
+    return unzipped, [note for note, applies in notes.items() if applies]
 
 
 class _GzipContent:
@@ -77,7 +81,7 @@ class _GzipContent:
 
     def __init__(self, data: bytes) -> None:
         self._data = data
-        self.is_cut = False
+        self.is_cut = self.has_rest = False
 
     def __iter__(self) -> Iterator[bytes]:
         data, offset = self._data, 0
@@ -88,6 +92,7 @@ class _GzipContent:
                 yield member.decompress(piece)
                 offset += len(piece) - len(member.unused_data)
             self.is_cut = not member.eof
+        self.has_rest = bool(data[offset:].strip(b"\0 \t\r\n"))
 
 
 _MARK = b"\xef\xbb\xbf"
@@ -96,7 +101,12 @@ _OBJECTS = re.compile(rb'\s*\{\s*["}]')
 _ARRAY = re.compile(rb'\s*\[\s*\{\s*["}]')
 _EDN = re.compile(rb"\s*[;#(\[{]")
 # A line of Jepsen's history.txt or of its logs: process, :type, :f, value, and perhaps an error.
-_COLUMNS = re.compile(r"^(?:.* - )?(\S+[ \t]+:\w+[ \t]+:[\w-]+[ \t]+[^\t\n]+).*\n", re.MULTILINE)
+# In a log, they follow the logger's name or a dash.
+_COLUMNS = re.compile(
+    r"^(?:.*\bjepsen\.(?:util|print):? +(?!- )|.* - )?"
+    r"(\S+[ \t]+:\w+[ \t]+:[\w-]+[ \t]+)([^\t\n]+).*\n",
+    re.MULTILINE,
+)
 _ETCD = re.compile(rb'"ClientId"\s*:(?s:.)*"Call"\s*:')
 _HEAD_BYTES = 4096
 
@@ -138,7 +148,10 @@ def _parse_any_format(data: bytes) -> History:
                 f"the file begins with {start!r}, which matches no supported format. Write one "
                 "JSON object per line"
             )
-        events, _ = read_edn("[{}]".format("\n".join(f"[{line}]" for line in lines)))
+        vectors = "\n".join(f"[{event}{first_value(rest)}]" for event, rest in lines)
+        events, is_open = read_edn(f"[{vectors}]")
+        if is_open:  # all later lines would be a part of that value
+            raise HistoryError("a value has an unclosed bracket")
         is_cut = not text.endswith("\n")  # the last value may be incomplete
         names = ("process", "type", "f", "value")
         events = (dict(zip(names, columns, strict=False)) for columns in events)
@@ -154,9 +167,13 @@ _NO_UTF8 = "the file is not valid UTF-8. Convert it to UTF-8"
 # JSON: an object for each operation, or for each of Jepsen's events.
 
 # Strings are matched too, so that brackets inside them stay as they are.
-_STRING_OR_JOINT = re.compile(rb'("[^"\\]*+(?:\\.[^"\\]*+)*+"?)|\}\s*\]\s*\[\s*\{')
+_STRING = rb'("[^"\\]*+(?:\\.[^"\\]*+)*+"?)'
+_STRING_OR_JOINT = re.compile(_STRING + rb"|\}\s*\]\s*\[\s*\{")
+_OBJECT_JOINT = re.compile(rb"\}\s*(?:%b)?(?=\{)" % _MARK)
+_STRING_OR_OBJECT_JOINT = re.compile(_STRING + b"|" + _OBJECT_JOINT.pattern)
 _SAMPLE = 1000
 _FIELDS = {field.encode_name: field for field in msgspec.structs.fields(Operation)}
+_REQUIRED = {name for name, field in _FIELDS.items() if field.required}
 _VALUE = "a string, an integer or null"
 _MOMENT = "a non-negative integer (nanoseconds)"
 _EXPECTED: Final = {
@@ -198,9 +215,9 @@ def _elements(data: bytes) -> list[msgspec.Raw]:
 def _read_records(records: Sequence[bytes], unit: str) -> History:
     """Read operations, or Jepsen's events, from JSON texts."""
     operations: list[Operation] = []
-    last = bytes(records[-1]).strip()
+    *others, last = _separated(bytes(records[-1]).strip())
     is_cut = last.startswith(b"{") and not last.endswith(b"}")
-    records = records[: len(records) - is_cut]
+    records = [*records[:-1], *others, *([] if is_cut else [last])]
     # A sample is enough to find the names of all fields.
     sample = Random(0).sample(records, min(len(records), _SAMPLE))  # noqa: S311
     names = {name for record in sample for name in _object(record)}
@@ -208,25 +225,42 @@ def _read_records(records: Sequence[bytes], unit: str) -> History:
         return _with_cut(jepsen.parse_events(_events(records, unit)), is_cut=is_cut)
     # Not strict: if some end times are missing, dataframe tools write 4000000.0 for 4000000.
     decode = msgspec.json.Decoder(Operation, strict=False).decode
-    for number, record in enumerate(records, 1):
+    for number, record in _numbered(records):
         try:
             operations.append(decode(record))
         except ValueError as error:
             if _is_head(record):
                 continue
             # A truncated last line may be followed by the first line of an appended file.
-            offset = bytes(record).rfind(b'{"')
+            before, brace, rest = bytes(record).rpartition(b'{"')
             try:
-                operations.append(decode(record[offset:] if offset > 0 else b""))
+                operations.append(decode(brace + rest))
             except ValueError:
-                raise HistoryError(f"{unit} {number} {_problem(record, error)}") from error
-            is_cut |= not _MARK.startswith(record[:offset])
+                if not _is_head(brace + rest):
+                    raise HistoryError(f"{unit} {number} {_problem(record, error)}") from error
+            is_cut |= not _MARK.startswith(before)
     ignored = sorted(names - _FIELDS.keys() - {"schema"})
     return _with_cut(History(operations, ignored=ignored), is_cut=is_cut)
 
 
-def _events(records: Sequence[bytes], unit: str) -> Iterator[Any]:
+def _numbered(records: Sequence[bytes]) -> Iterator[tuple[int, bytes]]:
     for number, record in enumerate(records, 1):
+        for part in _separated(bytes(record)) if _OBJECT_JOINT.search(record) else (record,):
+            yield number, part
+
+
+def _separated(line: bytes) -> Iterator[bytes]:
+    """The objects of a line. It has two if a file was appended to one without a last line break."""
+    start = 0
+    for joint in _STRING_OR_OBJECT_JOINT.finditer(line):
+        if not joint[1] and _object(part := line[start : joint.start() + 1]):
+            yield part
+            start = joint.end()
+    yield line[start:]
+
+
+def _events(records: Sequence[bytes], unit: str) -> Iterator[Any]:
+    for number, record in _numbered(records):
         try:
             if bytes(record).strip():
                 yield msgspec.json.decode(record)
@@ -256,7 +290,8 @@ def _is_head(record: bytes) -> bool:
             f"the file has schema {schema}, but this version supports only schema {SCHEMA}. "
             "Upgrade Quorumeter"
         )
-    return schema is not None
+    # An invalid operation may name the schema too.
+    return schema is not None and len(_REQUIRED & _object(record).keys()) <= 1
 
 
 def _problem(record: bytes, error: ValueError) -> str:
@@ -292,4 +327,4 @@ def write_history(path: str | Path, operations: Iterable[Operation]) -> None:
         encode = msgspec.json.Encoder().encode
         lines = [encode(_Head(SCHEMA)), *map(encode, operations)]
         data = b"\n".join(lines) + b"\n"
-    path.write_bytes(gzip.compress(data) if path.suffix == ".gz" else data)
+    path.write_bytes(gzip.compress(data) if path.suffix.lower() == ".gz" else data)

@@ -24,7 +24,7 @@ from orchestration.histories.operation import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from orchestration.histories.operation import Value
+    from orchestration.histories.operation import Position, Value
 
 
 _OUTCOMES: Final = {"ok": Outcome.OK, "fail": Outcome.FAILED, "info": Outcome.UNKNOWN}
@@ -98,6 +98,8 @@ class _Layouts:
             item = [MAP, *(part for pair in item.items() for part in pair)]
         if type(item) is not list or item[:1] != [MAP]:
             raise HistoryError(f"{_edn(item)} is not a map with :type, :process and :f")
+        if len(item) % _PAIR == 0:
+            raise HistoryError("the map has a key without a value")
         layout = tuple(item[1::2])
         getter = self._getters.get(layout)
         if getter is None:
@@ -158,7 +160,7 @@ class _Reader:
 
     def take(self, event: _Event) -> None:
         process, outcome = event.process, event.type
-        if type(process) is str and (process[:1] == ":" or process == "nemesis"):
+        if _is_jepsens_own(process):
             return
         now_ns = self._clock.read(event.time, event.index)
         call = self._running.pop(process, None)
@@ -209,6 +211,7 @@ class _Reader:
         if completion.error == _TOO_FEW:
             outcome = Outcome.UNDER_ACKNOWLEDGED
         kind, key, expected, value = self._arguments(invocation, completion)
+        node = invocation.node
         return Operation(
             process=invocation.process,
             kind=kind,
@@ -218,8 +221,8 @@ class _Reader:
             key=_scalar(key),
             value=None if kind is Kind.READ and outcome is not Outcome.OK else _scalar(value),
             expected=_scalar(expected),
-            position=None if completion.position is None else tuple(completion.position),
-            node=invocation.node,
+            position=None if completion.position is None else _position(completion.position),
+            node=node if node is None or type(node) is str else dump_edn(node),
             is_final=bool(invocation.final),
         )
 
@@ -277,12 +280,22 @@ class _Reader:
         return key, asked, answered
 
 
+def _is_jepsens_own(process: object) -> bool:
+    return type(process) is str and (process[:1] == ":" or process == "nemesis")
+
+
 def _is_pair(kind: Kind, value: Any) -> bool:
     return (
         type(value) is list
         and len(value) == _PAIR
         and (kind is not Kind.CAS or type(value[1]) is list)
     )
+
+
+def _position(numbers: Any) -> Position:
+    if not all(isinstance(number, (int, float)) for number in numbers):
+        raise TypeError
+    return tuple(numbers)
 
 
 def _scalar(value: Any) -> Value:
@@ -306,6 +319,11 @@ def format_history(operations: Iterable[Operation]) -> str:
     events: list[tuple[int, int, dict[str, Any]]] = []
     last: dict[int | str, tuple[float, int]] = {}
     for operation in sorted(operations, key=_times):
+        if _is_jepsens_own(operation.process):
+            raise HistoryError(
+                f"Cannot write the history as EDN: {_edn(operation.process)} would be read as one "
+                "of Jepsen's own processes, whose operations are ignored. Rename the process."
+            )
         for event in _events(operation):
             time_ns = event["time"]
             turn = int(event["type"] != "invoke")

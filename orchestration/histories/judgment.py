@@ -98,6 +98,13 @@ def judge(
 def _initial_writes(operations: Sequence[Operation], initial: Value) -> list[Operation]:
     """A write of the initial value to each key, before all other operations."""
     first_ns = min(op.start_ns for op in operations)
+    # A store may report a position for the initial value, which is then the lowest of its key.
+    placed = [op for op in operations if op.position is not None]
+    placed.sort(key=lambda op: (op.position, not op.is_write), reverse=True)
+    lowest = {op.key: op for op in placed}
+    positions = {
+        key: op.position for key, op in lowest.items() if not op.is_write and op.value == initial
+    }
     return [
         Operation(
             process=START,
@@ -107,7 +114,7 @@ def _initial_writes(operations: Sequence[Operation], initial: Value) -> list[Ope
             end_ns=first_ns - _MS,
             key=key,
             value=initial,
-            position=(-1,),
+            position=positions.get(key, (-1,)),
         )
         for key in dict.fromkeys(op.key for op in operations)
     ]

@@ -9,6 +9,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from enum import StrEnum
 from itertools import accumulate
+from operator import attrgetter
 from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import msgspec
@@ -246,7 +247,7 @@ def in_turn(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Newest
     acknowledged = [op for op in operations if op.is_write and op.is_ok]
     acknowledged.sort(key=lambda op: op.done_by_ns, reverse=True)
     newest = Newest()
-    for op in sorted(operations, key=lambda op: op.start_ns):
+    for op in sorted(operations, key=attrgetter("start_ns", "done_by_ns")):
         while acknowledged and acknowledged[-1].done_by_ns < op.start_ns:
             newest.add(written(acknowledged.pop()))
         yield op, newest

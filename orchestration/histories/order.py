@@ -263,20 +263,26 @@ class _Placed:
                 raise _ContradictionFound(sentence, op, other)
             self.writes[op.position] = op  # if a batch writes a key twice, the later write counts
 
+        self.reads = self._place_reads(operations)
+        # Unknown writes that were given a position although others had the same value.
+        self.doubtful = self._place_unknown()
+
+    def _place_reads(self, operations: Sequence[Operation]) -> list[tuple[Position, Operation]]:
         by_value = {op.value: position for position, op in self.writes.items()}
         sources = Counter(op.value for op in operations if op.is_write)
-        self.reads: list[tuple[Position, Operation]] = []
+        reads: list[tuple[Position, Operation]] = []
         for read in operations:
             if read.is_write:
                 continue
             position = read.position
             if position is None and read.value is not None:
+                if not sources[read.value]:
+                    raise _ContradictionFound(unwritten(read), read)
                 position = by_value.get(read.value)
                 if position is None or sources[read.value] > 1:
                     raise _UndecidedError
-            self.reads.append((_START if position is None else position, read))
-        # Unknown writes that were given a position although others had the same value.
-        self.doubtful = self._place_unknown()
+            reads.append((_START if position is None else position, read))
+        return reads
 
     def _place_unknown(self) -> list[Operation]:
         """Give unknown writes the positions at which their values were read.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from functools import cached_property
 from itertools import takewhile
@@ -13,6 +14,7 @@ from orchestration.histories.operation import (
     Newest,
     Operation,
     Verdict,
+    Version,
     Versions,
     Witness,
     acted,
@@ -58,15 +60,22 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
         unwritten += filter(None, [find_unwritten(key_operations, versions)])
         own_writes: defaultdict[int | str, Newest] = defaultdict(Newest)
         own_reads: defaultdict[int | str, Newest] = defaultdict(Newest)
+        # Operations with the same times may have been in any order, so none counts for another.
+        times: tuple[int, int | None] | None = None
+        pending: list[tuple[Newest, Version]] = []
         for op, acknowledged in in_turn(key_operations):
+            if times != (op.start_ns, op.end_ns):
+                for newest, version in pending:
+                    newest.add(version)
+                times, pending = (op.start_ns, op.end_ns), []
             if op.is_write and op.is_ok:
-                own_writes[op.process].add(written(op))
+                pending.append((own_writes[op.process], written(op)))
             version_read = versions.seen_by(op) if op.is_ok and not op.is_write else None
             if version_read is None:
                 continue
             missed_write = own_writes[op.process].above(version_read)
             missed_read = own_reads[op.process].above(version_read)
-            own_reads[op.process].add(version_read)
+            pending.append((own_reads[op.process], version_read))
             reads += 1
             stale += acknowledged.above(version_read) is not None
             own_writes_missed += missed_write is not None
@@ -118,6 +127,15 @@ class _Key:
     def versions(self) -> Versions:
         return Versions(self.operations)
 
+    @cached_property
+    def _overwritten_until_ns(self) -> float:
+        ends_ns = (op.done_by_ns for op in self.writes if op.kind is not Kind.APPEND)
+        return max(ends_ns, default=-math.inf)
+
+    def is_lasting_append(self, write: Operation) -> bool:
+        """Whether this is an append that only appends can follow, so that its text must remain."""
+        return write.kind is Kind.APPEND and self._overwritten_until_ns < write.start_ns
+
     def has_survived(self, write: Operation) -> bool | None:
         """Whether a final read shows this write or a newer one; None without a later final read."""
         end_ns = write.end_ns
@@ -125,6 +143,8 @@ class _Key:
         return any(not self.misses(read, write) for read in later) if later else None
 
     def misses(self, read: Operation, write: Operation) -> bool:
+        if self.is_lasting_append(write) and str(write.value) not in str(read.value or ""):
+            return True
         version_read = self.versions.seen_by(read)
         return version_read is None or version_read.is_older(written(write))
 
@@ -155,7 +175,8 @@ def find_endings(operations: Iterable[Operation]) -> Endings:
         for write in acknowledged:
             newest.add(written(write))
         for write in acknowledged:
-            if write.process != START and newest.above(written(write)) is None:
+            is_visible = newest.above(written(write)) is None or key.is_lasting_append(write)
+            if write.process != START and is_visible:
                 has_survived = key.has_survived(write)
                 judged += has_survived is not None
                 lost += [write] if has_survived is False else []

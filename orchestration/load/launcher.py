@@ -11,6 +11,7 @@ from __future__ import annotations
 import locust.main  # first, because it applies gevent's patches
 
 # isort: split
+import atexit
 import os
 import sys
 from importlib.util import find_spec
@@ -36,6 +37,7 @@ from orchestration.load.contract.locustfile import (
     Unusable,
     UserClass,
 )
+from orchestration.load.contract.passwords import mask_files
 from orchestration.load.integration import file_settings, hooks
 from orchestration.load.integration.coordination import USAGE_EXIT_CODE
 from orchestration.load.integration.observer_hooks import ObserverHooks
@@ -67,6 +69,10 @@ class Launch:
         sys.argv = ["locust", *self._options]
         # Locust has no event between reading its first options and importing the file.
         locust.main.merge_locustfiles_content = self._load
+        # The tool masks these files too, unless it was killed. Locust's own handler runs before
+        # this one, and waits for the processes that it has forked.
+        if csv := dict(word.partition("=")[::2] for word in self._options).get("--csv"):
+            atexit.register(_mask_at_exit, Path(csv).parent, os.getpid())
         locust.main.main()
 
     def _load(self, locustfiles: list[str]) -> Any:
@@ -154,6 +160,11 @@ class Launch:
     def _answer(self, inspection: Inspection) -> None:
         Path(self._answer_path).write_bytes(msgspec.json.encode(inspection))
         os._exit(0)  # the file may have started threads
+
+
+def _mask_at_exit(folder: Path, pid: int) -> None:
+    if os.getpid() == pid:
+        mask_files(folder)
 
 
 def _selected_by(shape: Any) -> list[str]:

@@ -15,7 +15,7 @@ import os
 import sys
 import textwrap
 import warnings
-from contextlib import chdir, contextmanager
+from contextlib import chdir, contextmanager, nullcontext
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -62,6 +62,7 @@ SIZE_INCHES = (10.0, 6.6)
 # At this size, the labels of a page's main chart are legible on a phone.
 MAIN_SIZE_INCHES = (6.4, 4.6)
 PNG_DOTS_PER_INCH = 160
+_VARIABLES = ("MPLBACKEND", "MATPLOTLIBRC")
 
 STYLE: dict[RcKeyType, Any] = {
     "font.family": "sans-serif",
@@ -97,19 +98,22 @@ def _import_matplotlib() -> None:
     """
     if "matplotlib" in sys.modules:
         return
-    backend = os.environ.pop("MPLBACKEND", None)
     module_spec = find_spec("matplotlib")
+    defaults = Path(module_spec.origin or "").parent / "mpl-data" if module_spec else Path()
+    variables = {name: os.environ.pop(name) for name in _VARIABLES if name in os.environ}
+    os.environ["MATPLOTLIBRC"] = str(defaults)
     try:
-        with chdir(Path(module_spec.origin or "").parent / "mpl-data" if module_spec else Path()):
+        # There is no way back to a working folder that is deleted, or closed to this user.
+        with chdir(defaults) if os.access("matplotlibrc", os.F_OK) else nullcontext():
             import matplotlib as mpl  # noqa: F401
     finally:
-        if backend is not None:
-            os.environ["MPLBACKEND"] = backend
+        del os.environ["MATPLOTLIBRC"]
+        os.environ.update(variables)
 
 
 def import_in_background(executor: Executor) -> None:
     """Begin the slow part of matplotlib's import. Shut the executor down before drawing."""
-    _import_matplotlib()  # not in the background, because it changes the working directory
+    _import_matplotlib()  # not in the background, because it can change the working directory
     executor.submit(import_module, "matplotlib.figure")
 
 

@@ -115,7 +115,10 @@ class _Picture:
         self._witness = set(witness)
         self._keys = {operation.key for operation in witness or operations}
         ends = (operation.end_ns for operation in operations if operation.end_ns is not None)
-        self._events_ns = np.unique([*(operation.start_ns for operation in operations), *ends])
+        times_ns = [*(operation.start_ns for operation in operations), *ends]
+        # From the first event, because a float cannot tell apart the nanoseconds since 1970.
+        self._origin_ns = min(times_ns)
+        self._events_ns = np.unique([float(time_ns - self._origin_ns) for time_ns in times_ns])
         self._right = float(len(self._events_ns))
         processes = dict.fromkeys(operation.process for operation in operations)
         self._lines = {process: number for number, process in enumerate(processes)}
@@ -144,7 +147,7 @@ class _Picture:
         )
         axes.tick_params(axis="y", length=0)
         ticks = np.unique(np.linspace(0, self._right - 1, MOST_TICKS).astype(int))
-        times_ms = ((self._events_ns[ticks] - self._events_ns[0]) / NS_PER_MS).tolist()
+        times_ms = (self._events_ns[ticks] / NS_PER_MS).tolist()
         decimals = decimals_apart(times_ms, least=1)
         axes.set_xticks(ticks, [fixed(time_ms, decimals) for time_ms in times_ms], size=10)
         axes.set_xlabel("Time in ms (not to scale: starts and ends are evenly spaced)")
@@ -159,7 +162,8 @@ class _Picture:
             self._label(operation)
 
     def _step(self, moment_ns: int) -> float:
-        return float(np.interp(moment_ns, self._events_ns, range(len(self._events_ns))))
+        elapsed_ns = float(moment_ns - self._origin_ns)
+        return float(np.interp(elapsed_ns, self._events_ns, range(len(self._events_ns))))
 
     def _shade(self, span: Span) -> None:
         left, right = self._step(span.start_ns), self._step(span.end_ns)

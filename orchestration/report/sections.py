@@ -46,7 +46,7 @@ def measured(verdict: str, status: str) -> Judgement:
     text, tone = VERDICTS[verdict]
     if status != "complete":
         text += f"{', but' if verdict == 'valid' else ','} incomplete ({status})"
-        tone = "doubtful"
+        tone = tone if verdict == "violated" else "doubtful"
     return Judgement("Measurement", text, tone)
 
 

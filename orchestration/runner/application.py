@@ -20,7 +20,7 @@ from orchestration.config.target import engines_of, known_passwords
 from orchestration.engines.interface.address import scheme_of
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.passwords import is_secret_name, mask, mask_urls
-from orchestration.system import keeper, processes, user_command
+from orchestration.system import keeper, network, processes, user_command
 from orchestration.system.user_command import KEPT_BYTES
 from orchestration.text import exact
 
@@ -177,7 +177,8 @@ def running_application(
 
 
 def check_host_is_free(host: str) -> None:
-    """Refuse an address at which a program listens, since that program would receive the load."""
+    """Refuse an address at which a program listens, and keep our own servers away from it."""
+    network.reserve(listening_address(host)[1])
     if _is_listening(host):
         raise ApplicationError(
             f"Another program already answers at {host}, and may be using a real database. Stop "

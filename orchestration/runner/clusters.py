@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -244,6 +245,10 @@ def password_of(spec: ClusterSpec, password_file: Path | None = None) -> str:
     return password
 
 
+# A pipe has its content only for the first reader.
+_read_once = cache(read_bytes)
+
+
 def _read_password(path: Path) -> str:
     try:
         mode = path.stat().st_mode
@@ -252,7 +257,8 @@ def _read_password(path: Path) -> str:
                 f"--password-file {path} is accessible to other users. Restrict it with: "
                 f"chmod 600 {quote(str(path))}"
             )
-        return to_utf8(read_bytes(path, CREDENTIALS)).decode().strip()
+        read = read_bytes if stat.S_ISREG(mode) else _read_once
+        return to_utf8(read(path, CREDENTIALS)).decode().strip()
     except OSError as problem:
         raise UsageError(f"--password-file {path} cannot be read: {problem.strerror}.") from problem
     except UnicodeDecodeError:

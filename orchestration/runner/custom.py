@@ -113,7 +113,8 @@ def _read_scripts(request: SweepRequest) -> CustomWorkload:
 
 
 def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
-    custom = read_locustfile(path, request.custom, request.cluster, request.users or LOCUST_USERS)
+    users, has_rate = request.users or LOCUST_USERS, request.users is None
+    custom = read_locustfile(path, request.custom, request.cluster, users, has_rate=has_rate)
     if request.custom.app is not None:
         if custom.kind != "locust":
             raise UsageError(
@@ -135,12 +136,18 @@ def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
 
 
 def read_locustfile(
-    path: Path, options: CustomRequest, cluster: ClusterRequest, users: int | None = None
+    path: Path,
+    options: CustomRequest,
+    cluster: ClusterRequest,
+    users: int | None = None,
+    *,
+    has_rate: bool = False,
 ) -> CustomWorkload:
     """Import a locustfile, check its options, and say how they were understood.
 
     Args:
         users: how many plain Locust users will run; None if that is chosen later.
+        has_rate: whether a `KvUser` will run in an open loop.
     """
     arguments = options.locust_options or ()
     absolute = locustfiles_beside(path, Path())
@@ -152,11 +159,17 @@ def read_locustfile(
     )
     for note in locustfile.notes:
         print_problem(note)
+    if has_rate and locustfile.kind == "key-value" and len(locustfile.classes) > 1:
+        names = series([user_class.name for user_class in locustfile.classes])
+        print_problem(
+            f"At a fixed rate, each load process runs only one of the classes {names} in {path}. "
+            "Combine their requests in one class, or name one class in --locust-options."
+        )
     host = ""
     if locustfile.kind == "locust":
         if locustfile.host:
             host = parse_host(locustfile.host, "The host in Locust's settings")
-        _announce(path, locustfile.classes, has_counts=users is not None)
+        _announce(path, locustfile.classes, url, has_counts=users is not None)
     elif options.host is not None:
         raise UsageError(
             f"--host cannot be used with {path}, whose users connect directly to the cluster. "
@@ -171,7 +184,9 @@ def read_locustfile(
     )
 
 
-def _announce(path: Path, classes: Iterable[UserClass], *, has_counts: bool) -> None:
+def _announce(
+    path: Path, classes: Iterable[UserClass], leader_url: str, *, has_counts: bool
+) -> None:
     """Say which plain Locust users will run, and where they will send their requests."""
     lines = [f"The users of {path} form a closed loop, so slower responses mean fewer requests:"]
     for user_class in classes:
@@ -181,7 +196,8 @@ def _announce(path: Path, classes: Iterable[UserClass], *, has_counts: bool) -> 
                 "application with --host."
             )
         users = count(user_class.users, "user") if user_class.users else "no users (raise --users)"
-        facts = (users if has_counts else "", mask_urls(user_class.host) or "no host")
+        host = "the cluster" if user_class.host == leader_url else mask_urls(user_class.host)
+        facts = (users if has_counts else "", host or "no host")
         lines.append(f"  {user_class.name}: {', '.join(filter(None, facts))}")
     print_note("\n".join(lines))
 

@@ -49,7 +49,15 @@ Lines = dict[str, list[Point]]
 
 
 class ListedRun(msgspec.Struct, kw_only=True):
-    """A row of the list; docs/reference/run-files.md explains the fields."""
+    """A row of the list.
+
+    Attributes:
+        verdict: the run's verdict, or the result of a threshold that did not pass. It can also be
+            ``interrupted``, ``failed``, ``unfinished`` (running or killed) or ``damaged``.
+        figures: pairs of k and a value in ``unit``, by name and acknowledgment level.
+        status: the status at the top of the report, which may be reworded.
+        tone: that of the status. A run's tone is never ``absent``.
+    """
 
     folder: str
     started_at: datetime

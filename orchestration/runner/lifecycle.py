@@ -188,13 +188,16 @@ class ActiveRun:
         """
         self.folder.remove_node_data()
         at_best = ExitCode.UNKNOWN if self.cleanup_error else ExitCode.OK
+        # Around a run that was moved and then resumed, the folders are not ours.
+        root = self.folder.root if self.folder.name == self.manifest["run"] else None
         if not why_no_report:
-            return report_run(self.folder.path, outcome, output, root=self.folder.root) or at_best
+            return report_run(self.folder.path, outcome, output, root=root) or at_best
         print_problem(
             f"{outcome.message} There is no report, because {why_no_report}. The logs are in "
             f"{self.folder.node_logs}.".strip()
         )
-        write_index(self.folder.root)
+        if root:
+            write_index(root)
         return outcome.exit_code or at_best
 
 

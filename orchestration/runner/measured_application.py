@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
+from typing import Final
 
 from orchestration.config.scenario import Scenario
 from orchestration.engines.interface.capabilities import CountsClients
@@ -13,6 +14,9 @@ from orchestration.runner.application import (
     RunningApplication,
     running_application,
 )
+
+# Until it is stopped, an application that ignores DATABASE_URL may write to a real database.
+LATEST_CONNECTION_S: Final = 10.0
 
 
 class MeasuredApplication:
@@ -65,8 +69,12 @@ class MeasuredApplication:
         # A migration may have used this database although the server does not.
         self._connections_when_ready, self._has_connected = cluster.total_connections(), False
 
-    def check(self, *, has_responded: bool) -> None:
-        """Raise `ApplicationError` if it has exited, or serves the load without the cluster."""
+    def check(self, *, has_responded: bool, at_s: float) -> None:
+        """Raise `ApplicationError` if it has exited, or serves the load without the cluster.
+
+        Args:
+            at_s: the time since the load began. The first requests may need no database.
+        """
         if self._running is None:
             return
         application, cluster = self._running
@@ -80,7 +88,8 @@ class MeasuredApplication:
                 cluster.has_other_clients()
                 or cluster.total_connections() > self._connections_when_ready
             )
-            if not self._has_connected:
+            is_due = at_s >= min(self._scenario.warmup_s, LATEST_CONNECTION_S)
+            if is_due and not self._has_connected:
                 raise application.unused_database_error()
 
     def stop(self) -> None:

@@ -6,13 +6,14 @@ import time
 from collections import Counter
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from orchestration.analysis.links import Link
 from orchestration.compat import renamed
-from orchestration.config.scenario import BURN_IN
+from orchestration.config.scenario import BURN_IN, records_of
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import (
     DescribesQuorum,
@@ -32,13 +33,14 @@ from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
 from orchestration.system.interrupt import Interrupted
 from orchestration.text import count
-from orchestration.trials.locust import LoadgenError
-from orchestration.trials.row import append_row, at_quorum, empty_result, reason_fields, trial_row
+from orchestration.trials.locust import LoadgenError, LostWorkerError, UnfitWorkerError
+from orchestration.trials.row import append_row, at_quorum, empty_result, trial_row, with_reason
 from orchestration.trials.watch import TrialWatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from orchestration.analysis.guarantees import QuorumSetting
     from orchestration.config.scenario import PlannedTrial, Scenario
     from orchestration.engines.interface.protocol import Cluster
     from orchestration.engines.interface.spec import ClusterSpec
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from orchestration.runner.lifecycle import ActiveRun
     from orchestration.runner.outcome import RunOutcome
     from orchestration.runner.progress import Progress
+    from orchestration.runs.records import TrialRow
     from orchestration.trials.locust import TrialRunner
     from orchestration.trials.watch import Observations
 
@@ -56,6 +59,8 @@ if TYPE_CHECKING:
 
 
 WATCH_INTERVAL_S = 5.0
+MOST_LOST_WORKERS = 3
+"""How often one trial is repeated because it has lost a worker."""
 # All trials of a run share these; an existing cluster may have changed them before a resume.
 _SHARED_FIELDS = ("ack", "delay_ms", "delay_model")
 
@@ -82,16 +87,39 @@ class _LoadRun(NamedTuple):
 
     Attributes:
         waits: only in a quick sweep, see `Cluster.waits`.
-        failure: why the load generator left no result; else empty.
-        quorum_fields: the fields of a `TrialRow` on the nodes, and on whom writes waited for.
+        failure: why the load generator left no result, if it did not.
+        quorum_setting: this and the following go into the `TrialRow` as they are.
     """
 
     started_at: str
     result: TrialResult
     observed: Observations
     waits: Counter[tuple[int, float]]
-    failure: str
-    quorum_fields: dict[str, Any]
+    failure: LoadgenError | None
+    quorum_setting: QuorumSetting | None
+    round_trip_ms: float | None
+    is_log_unchanged: bool
+    node_ids: dict[str, str]
+
+
+class _TrialWaits:
+    """The waits of a quick sweep's trial, without those of the burst that loads its records."""
+
+    def __init__(self, scenario: Scenario, cluster: Cluster) -> None:
+        self._read: Callable[[], Counter[tuple[int, float]]] = Counter
+        if scenario.is_quick and isinstance(cluster, ReportsWaits):
+            self._read = cluster.waits
+        self._before = self._after_loading = self._read()
+        self._is_loading = records_of(scenario)[0] > 0
+
+    def note_second(self) -> None:
+        if self._is_loading:
+            self._after_loading, self._is_loading = self._read(), False
+
+    def result(self) -> Counter[tuple[int, float]]:
+        """A trial of one second has no waits after its first."""
+        waits = self._read()
+        return (waits - self._after_loading) or (waits - self._before)
 
 
 class Measurement:
@@ -172,17 +200,28 @@ class Measurement:
         self.scenario = scenario
         self._run.record(scenario=scenario.as_dict(), pilot=pilot)
 
-    def measure(self, trial: PlannedTrial) -> dict[str, Any]:
+    def measure(self, trial: PlannedTrial) -> TrialRow:
         """Run one trial, write its row, and return it."""
         row = self.run(trial)
         self.keep(row)
         return row
 
-    def run(self, trial: PlannedTrial) -> dict[str, Any]:
+    def run(self, trial: PlannedTrial) -> TrialRow:
         """Run one trial and return its row, which the caller passes to `keep` or `set_aside`.
 
+        An attempt that loses a worker is set aside here, and repeated with the replacement.
         In a quick sweep, the load is sent only for the first call of each block and cluster.
         """
+        row, failure = self._attempt(trial)
+        planned = replace(trial, attempt=1)
+        for _ in range(0 if trial.attempt == BURN_IN else MOST_LOST_WORKERS):
+            if not isinstance(failure, LostWorkerError):
+                break
+            self.set_aside(planned, row)
+            row, failure = self._attempt(replace(trial, attempt=self.repeats[planned] + 1))
+        return row
+
+    def _attempt(self, trial: PlannedTrial) -> tuple[TrialRow, LoadgenError | None]:
         spec = self.scenario.cluster_of(trial)
         cluster = self._clusters.use(spec)
         planned = self.scenario.run_of(trial)
@@ -196,15 +235,22 @@ class Measurement:
         info = self._infos[spec]
         row = trial_row(self.scenario, trial, result, info, run.observed, run.started_at)
         if run.failure:
-            row |= reason_fields(Reason(Code.LOAD_FAILED, {"text": run.failure}), row["engine"])
-        return row | {name: value for name, value in run.quorum_fields.items() if value}
+            row = with_reason(row, Reason(Code.LOAD_FAILED, {"text": run.failure.reason}))
+        row = msgspec.structs.replace(
+            row,
+            quorum_setting=run.quorum_setting,
+            round_trip_ms=run.round_trip_ms,
+            is_log_unchanged=run.is_log_unchanged,
+            node_ids=run.node_ids,
+        )
+        return row, run.failure
 
-    def keep(self, row: dict[str, Any]) -> None:
+    def keep(self, row: TrialRow) -> None:
         append_row(self._folder.rows, row)
         renamed.link_rows(self._folder.rows)
         self.trials_done += 1
 
-    def set_aside(self, trial: PlannedTrial, row: dict[str, Any]) -> None:
+    def set_aside(self, trial: PlannedTrial, row: TrialRow) -> None:
         """Write the row of a trial that does not count: a burn-in, or a distorted attempt."""
         append_row(self._folder.set_aside, row)
         self._shared.clear()  # nothing may be derived from it
@@ -267,8 +313,8 @@ class Measurement:
             has_own_data = custom is not None and custom.kind != "key-value"
             watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
         started_at = timestamp(now())
-        failure = ""
-        before = self._waits(cluster)
+        failure = None
+        waits = _TrialWaits(self.scenario, cluster)
         position = self._position(cluster)
         setting = quorum_setting_of(cluster)
         round_trips_ms: list[float | None] = []
@@ -290,27 +336,33 @@ class Measurement:
                 self._with_load(trial),
                 url,
                 self._folder.trial(trial),
-                self._on_row,
+                partial(self._on_row, waits),
                 sample,
             )
+        except UnfitWorkerError:
+            raise
         except LoadgenError as error:
             self.progress.say(str(error))
             result = empty_result()
-            failure = error.reason
+            failure = error
         if isinstance(cluster, AttachedCluster):
             cluster.check_trial()
         # The lower quartile: load lengthens many round trips, and a few are reported far too short.
         known_ms = sorted(filter(None, round_trips_ms))
-        fields = {
-            "quorum_setting": msgspec.to_builtins(setting),
-            "round_trip_ms": known_ms[len(known_ms) // 4] if known_ms else None,
-            "is_log_unchanged": position is not None and position == self._position(cluster),
-            "node_ids": {node.url: node.node_id for node in cluster.nodes},
-        }
+        is_log_unchanged = position is not None and position == self._position(cluster)
+        node_ids = {node.url: node.node_id for node in cluster.nodes}
         self.progress.comparing()
         observed = watch.observations(result)  # once the followers have acknowledged all writes
         return _LoadRun(
-            started_at, result, observed, self._waits(cluster) - before, failure, fields
+            started_at,
+            result,
+            observed,
+            waits.result(),
+            failure,
+            quorum_setting=setting,
+            round_trip_ms=known_ms[len(known_ms) // 4] if known_ms else None,
+            is_log_unchanged=is_log_unchanged,
+            node_ids=node_ids,
         )
 
     def _watch_quorum(self) -> None:
@@ -320,9 +372,10 @@ class Measurement:
             cluster.check_quorum_unchanged()
             self._next_watch_s = time.monotonic() + WATCH_INTERVAL_S
 
-    def _on_row(self, row: TimelineRow) -> None:
+    def _on_row(self, waits: _TrialWaits, row: TimelineRow) -> None:
+        waits.note_second()
         self._watch_quorum()
-        self._application.check(has_responded=row.completed > 0)
+        self._application.check(has_responded=row.completed > 0, at_s=row.t_s)
         self.progress.row(row)
 
     def _with_load(self, trial: PlannedTrial) -> PlannedTrial:
@@ -330,7 +383,8 @@ class Measurement:
         if not self._has_new_load:
             return trial
         scenario = self.scenario
-        return replace(trial, rate_per_s=scenario.rate_per_s, duration_s=scenario.duration_s)
+        duration_s = trial.duration_s or scenario.duration_s
+        return replace(trial, rate_per_s=scenario.rate_per_s, duration_s=duration_s)
 
     def _position(self, cluster: Cluster) -> int | None:
         """Return the leader's log position, if the load may not reach the cluster at all."""
@@ -339,10 +393,6 @@ class Measurement:
             if custom and custom.kind != "key-value" and (positions := positions_of(cluster)):
                 return positions.leader
         return None
-
-    def _waits(self, cluster: Cluster) -> Counter[tuple[int, float]]:
-        is_needed = self.scenario.is_quick
-        return cluster.waits() if is_needed and isinstance(cluster, ReportsWaits) else Counter()
 
     def _record_clusters(self) -> None:
         self._infos = {spec: self._clusters.use(spec).info() for spec in self._clusters}
@@ -376,6 +426,11 @@ class Measurement:
         is_changed = any(
             before.get(name) not in (None, getattr(observed, name)) for name in _SHARED_FIELDS
         )
+        if (version := before.get("engine_version")) and version != observed.engine_version:
+            raise ClusterError(
+                f"The run cannot be resumed because it began on {version}, and the cluster now "
+                f"runs {observed.engine_version}. Start a new run."
+            )
         sizes = [_size_of(self._clusters.use(spec)) for spec in self._clusters]
         if is_changed or sizes != [spec.followers for spec in self._clusters]:
             raise ClusterError(

@@ -25,5 +25,5 @@ class RunOutcome:
 
 def worst(codes: Sequence[int]) -> int:
     """Return the worst exit code; one that is no result, such as that of a stop, is the worst."""
-    results: list[int] = [ExitCode.OK, ExitCode.UNKNOWN, ExitCode.VIOLATED]
-    return max(codes, key=lambda code: results.index(code) if code in results else 3, default=0)
+    results: list[int] = [ExitCode.OK, ExitCode.UNKNOWN, ExitCode.BREACHED, ExitCode.VIOLATED]
+    return max(codes, key=lambda code: results.index(code) if code in results else 4, default=0)

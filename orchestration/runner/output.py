@@ -6,6 +6,7 @@ import json
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from orchestration.errors import ExitCode
 from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
 from orchestration.runner.run_types import run_type_of
@@ -45,8 +46,11 @@ def report_run(
     report = run_type.write(folder)
     page = folder / PAGE
     exit_code, reason = run_type.conclude(report.summary, is_strict=output.is_strict)
-    # A printed document gives the reason itself, and the outcome's exit code overrides this one.
-    if (output.prints_report and not output.is_json) or outcome.exit_code is not None:
+    # An error does not hide what the run has found before it.
+    has_failed = exit_code in {ExitCode.VIOLATED, ExitCode.BREACHED}
+    override = None if has_failed and outcome.exit_code == ExitCode.UNKNOWN else outcome.exit_code
+    # A printed document gives the reason itself.
+    if (output.prints_report and not output.is_json) or override is not None:
         reason = ""
     problem = f"{reason} {outcome.message}".strip()
     if output.prints_report:
@@ -62,7 +66,7 @@ def report_run(
     if problem:
         # The hint comes last and on its own line, because it may end with a command to paste.
         print_problem(f"{problem}\nReport: {page}\n{hint}".rstrip())
-    return exit_code if outcome.exit_code is None else outcome.exit_code
+    return exit_code if override is None else override
 
 
 def print_plan(plan: Mapping[str, object], text: str, *, is_json: bool) -> int:

@@ -18,7 +18,6 @@ from orchestration.findings.foreseen import link_waits
 from orchestration.findings.validity import is_upper_bound
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
-from orchestration.runs.records import TrialRow
 from orchestration.system.machine import machine
 from orchestration.text import exact, series
 from orchestration.trials.audit import FOREIGN_SHARE, contention_strain, generator_share
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
     from orchestration.config.request import SweepRequest
     from orchestration.config.scenario import PlannedTrial, Scenario
     from orchestration.runner.measurement import Measurement
+    from orchestration.runs.records import TrialRow
 
 LOWER_RATES_PER_S: Final = (130.0, 60.0, 25.0, 10.0)
 LONGEST_TRIAL_S: Final = 10.0
@@ -162,21 +162,21 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     rows: list[TrialRow] = []
     while isinstance(step := decide(rates, len(probes), strains), Step):
         trial = probes[step.probe]
-        is_burn_in = cold.pop(scenario.cluster_of(trial), None) is not None
+        burn_in = cold.pop(scenario.cluster_of(trial), None)
         short_s = min(
             max(PILOT_REQUESTS / step.rate_per_s, SHORTEST_TRIAL_S), LONGEST_PILOT_TRIAL_S
         )
         trial = replace(
             trial,
             rate_per_s=step.rate_per_s,
-            duration_s=None if is_burn_in else short_s,
+            duration_s=burn_in.duration_s if burn_in else short_s,
             pilot_step=len(strains) + 1,
         )
         row = measurement.run(trial)
         measurement.set_aside(trial, row)
         measurement.check_leader()
         added_ms = [wait_ms - waits_ms[trial.k] for k, wait_ms in waits_ms.items() if k != trial.k]
-        rows.append(msgspec.convert(row, TrialRow))
+        rows.append(row)
         strains.append(strain_of(rows[-1], added_ms))
     pilot = msgspec.structs.replace(
         pilot, rate_per_s=step.rate_per_s, is_sustained=step.is_sustained

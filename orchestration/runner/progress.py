@@ -2,9 +2,8 @@
 
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
 
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
@@ -17,6 +16,7 @@ from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.interface.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
+from orchestration.runs.records import TrialRow
 from orchestration.text import ABSENT, count, exact, fixed, ms
 
 REFRESH_PER_S = 4
@@ -97,13 +97,13 @@ class Progress:
     def comparing(self) -> None:
         """Show that the load has ended and the replica check is running."""
 
-    def trial_ended(self, trial: PlannedTrial, row: Mapping[str, Any]) -> None:
+    def trial_ended(self, trial: PlannedTrial, row: TrialRow) -> None:
         self._reach(self._done + 1)
         line = f"[{self._done}/{self._total}] {describe_trial(trial, row)}"
         self.say(f"{line}{self._line_end()}", is_result=True)
 
     def trial_set_aside(
-        self, trial: PlannedTrial, row: Mapping[str, Any], *, is_derived: bool = False
+        self, trial: PlannedTrial, row: TrialRow, *, is_derived: bool = False
     ) -> None:
         """Print the result of a discarded trial: a burn-in, or a distorted attempt."""
         consequence = "not counted" if trial.attempt == BURN_IN else "will be repeated"
@@ -195,19 +195,18 @@ def _quorum(trial: PlannedTrial) -> str:
     return f"k={trial.k} {trial.ack}"
 
 
-def describe_trial(trial: PlannedTrial, row: Mapping[str, Any]) -> str:
+def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
     """Return a trial's rate and latency, and what went wrong if anything did."""
-    response_ms = row["response_ms"]
     parts = [
         f"{_block(trial)} {_quorum(trial)}",
-        f"{fixed(row['achieved_rate'], 1)}/s",
-        f"p50 {_ms(response_ms['p50'])}",
-        f"p99 {_ms(response_ms['p99'])}",
+        f"{fixed(row.achieved_rate or 0.0, 1)}/s",
+        f"p50 {_ms(row.response_ms.p50)}",
+        f"p99 {_ms(row.response_ms.p99)}",
     ]
-    if errors := sum(row["errors"].values()):
+    if errors := sum(row.errors.values()):
         parts.append(count(errors, "error"))
-    if row["stamp"] != "ok":
-        parts.append(f"{row['stamp']}: {row['reason']}")
+    if row.status != "ok":
+        parts.append(f"{row.status}: {row.reason}")
     return "  ".join(parts)
 
 

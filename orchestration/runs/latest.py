@@ -88,7 +88,8 @@ def _replace_latest(latest: Path, run_dir: Path) -> None:
     # A random name, since a killed run may have left its temporary link behind.
     temporary = latest.with_name(f".{LATEST_NAME}.{secrets.token_hex(4)}")
     try:
-        target = os.path.relpath(run_dir.resolve(), latest.parent.resolve())
+        # Links are not resolved: `_is_own` recognizes only a target below the root.
+        target = os.path.relpath(run_dir, latest.parent)
         temporary.symlink_to(target, target_is_directory=True)
     except (OSError, NotImplementedError):
         shutil.copytree(run_dir, temporary)

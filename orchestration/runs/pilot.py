@@ -10,8 +10,8 @@ class Pilot(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         rate_per_s: the chosen rate; None until the pilot has ended.
-        is_sustained: False if none of the rates that the pilot tried gave valid results.
-        may_lengthen: whether trials may become longer, because the user gave no duration.
+        is_sustained: false if none of the rates that the pilot tried gave valid results.
+        may_lengthen: whether trials could be lengthened, because the user gave no duration.
     """
 
     default_rate_per_s: float

@@ -185,7 +185,12 @@ _REMEDIES: Final[Mapping[Value | None, str]] = {
 
 
 class Reason(msgspec.Struct, frozen=True):
-    """A `Code`, and the values that its wording needs."""
+    """A `Code`, and the values that its wording needs.
+
+    Attributes:
+        code: a code from ``orchestration/runs/reasons.py``.
+        values: the values that its wording needs.
+    """
 
     code: str
     values: Mapping[str, Value] = {}

@@ -49,7 +49,11 @@ class UnreadableRunError(UsageError):
 
 
 class TrialLatency(msgspec.Struct, frozen=True):
-    """One trial's latencies in ms; None where nothing was recorded."""
+    """One trial's latencies.
+
+    Attributes:
+        mean, p50, p95, p99, max: in ms; None if nothing was recorded.
+    """
 
     mean: float | None = None
     p50: float | None = None
@@ -59,7 +63,13 @@ class TrialLatency(msgspec.Struct, frozen=True):
 
 
 class OperationRow(msgspec.Struct, frozen=True):
-    """One operation's results in a trial: successes, errors by code, encoded histograms in ns."""
+    """One operation's results in a trial.
+
+    Attributes:
+        ok: successful requests.
+        errors: failed requests, by error code.
+        histograms: four histograms in ns, in HdrHistogram's compressed base64 format.
+    """
 
     ok: int = 0
     errors: dict[str, int] = {}
@@ -71,6 +81,22 @@ class MachineUse(msgspec.Struct, frozen=True):
 
     A process waits while it is ready to run but has no core, because of other processes, other
     guests of the host, or a CPU limit.
+
+    Attributes:
+        busy, stolen: the CPU utilization of all cores, and the time that the host gave to other
+            virtual machines.
+        leader_wait, leader_run: the time that the leader was runnable without a core, and the time
+            that it ran.
+        followers_wait, followers_run: the same, averaged over the followers.
+        leader_turns, followers_turns: how often per second the leader was scheduled, and the same
+            averaged over the followers.
+        generator_wait: the time spent runnable without a core, for the load generator process that
+            waited longest.
+        throttled: the time that a CPU limit held the processes back.
+        store_cpu_us, generator_cpu_us: CPU time per request in µs, of all nodes and of all load
+            generator processes.
+        crowded: the estimated time for which all cores were in use. Set only for local nodes whose
+            waits the system does not report.
     """
 
     busy: float | None = None
@@ -89,7 +115,13 @@ class MachineUse(msgspec.Struct, frozen=True):
 
 
 class ConfigurationKey(msgspec.Struct, frozen=True):
-    """What the trials of a configuration have in common, within a run and from run to run."""
+    """What the trials of a configuration have in common, within a run and from run to run.
+
+    Attributes:
+        ack: the acknowledgment level.
+        rate: None in a closed loop.
+        users: None in an open loop.
+    """
 
     scenario: str
     ack: str
@@ -109,14 +141,53 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     """One line of ``trials.jsonl``: one trial of one configuration.
 
     Attributes:
-        ack: Empty in a run with only one level, which is in its manifest.
-        rate: None for a closed loop of `users`.
-        delay_ms: None for an existing cluster that kept its own delays.
-        measured_s: None in runs of versions that did not record it.
-        node_ids: The names of the nodes that the run started, by URL.
-        reason: Why the trial is not ok, for people. Programs use `cause`.
-        engine_settings: From the manifest, such as "synchronous_standbys=FIRST".
-        is_of_first_version: Whether the first version measured it, which needed fewer samples.
+        scenario, workload, engine, followers, operation: as in a sweep's summary and its
+            configurations.
+        k, block: these identify the trial.
+        attempt: 1, or higher if the trial was repeated. A burn-in has 0.
+        ack: the acknowledgment level that the nodes reported. If it is empty, the run has only one
+            level, which is in its manifest.
+        kind: the acknowledgment level that was requested.
+        arrivals: how requests were scheduled.
+        rate: None for a closed loop of ``users``.
+        processes: the number of load generator processes.
+        warmup_s, duration_s: as planned. ``duration_s`` is 0 if the trial ends after a number of
+            requests.
+        delay_ms: the range of the link delays; None for an existing cluster that kept its own.
+        links: as in the manifest. They are needed only if the range does not describe them fully.
+        delay_model: the model of the link delays.
+        started_at: the start in UTC.
+        offered, dropped, unfinished, samples: the requests that were scheduled in the measured
+            period, and those of them that were not sent, were in flight when the run was stopped,
+            and succeeded.
+        uncorrected_samples: the number of requests behind ``uncorrected_ms``.
+        open_at_start, open_at_end: the requests in flight at the start and the end of that period.
+        errors: its failed requests, by error code.
+        measured_s: the length of that period; None in runs of versions that did not record it.
+        offered_rate, achieved_rate: scheduled and successful requests per second.
+        generator_cpu_share: the fraction of one core that the busiest load generator process used.
+        generator_lag_ms: the p99 lag of the load generator's event loop.
+        contention_share: the estimated fraction of the mean service time that was CPU contention.
+        response_ms, service_ms, send_delay_ms, uncorrected_ms: latency, service time, scheduling
+            lag and uncorrected latency of ``operation``.
+        receive_delay_ms: how late responses were read, on systems that do not timestamp their
+            arrival.
+        operations: by operation. With a custom workload, there is one for each request name, and
+            ``all`` merges them.
+        chunks_per_write: the number of messages per write that the relay delayed.
+        quorum_setting: whom an existing PostgreSQL primary waited for.
+        round_trip_ms: the reported round trip (lower quartile).
+        is_log_unchanged: whether the leader logged nothing.
+        pause_ms: the mean pause between the requests of a client in a closed loop.
+        queued: how many requests waited for a connection of the load generator.
+        node_ids: the names of the nodes that the run started, by URL. Their logs have the same
+            names.
+        status: the status.
+        reason: why the status is not ``ok``, for people.
+        reason_code: the reason for programs, as a code from ``orchestration/runs/reasons.py``.
+        reason_values: the values of that code. Both are empty if the status is ``ok``.
+        engine_settings: from the manifest, such as "synchronous_standbys=FIRST".
+        is_of_first_version: whether the first version measured it, which needed fewer samples.
     """
 
     scenario: str
@@ -235,7 +306,18 @@ class Settings(msgspec.Struct, frozen=True):
 
 
 class RunHeader(msgspec.Struct, kw_only=True):
-    """The fields of ``manifest.json`` that every type of run has, beside its clusters."""
+    """The fields of ``manifest.json`` that every type of run has, beside its clusters.
+
+    Attributes:
+        run: ``<scenario>/<UTC timestamp>``.
+        label: the value of ``--label``.
+        command: the command line.
+        versions: the versions of the Python packages.
+        machine: ``machine_id``, ``cpu``, ``cores``, ``physical_cores`` (hardware threads of one
+            core count once), ``cpu_quota``, ``memory_gib``, ``kernel`` and ``python``.
+        started_at, finished_at: in UTC.
+        message: the reason for the status.
+    """
 
     run: str
     label: str = ""
@@ -251,10 +333,29 @@ class RunHeader(msgspec.Struct, kw_only=True):
 class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """``manifest.json``: the settings of a run, its cluster and machine, and how it ended.
 
+    Read a single setting from `settings`; `scenario` is for listing and comparing them.
+
     Attributes:
-        scenario: all stored settings, for listing and comparing them. Read one from `settings`.
+        scenario: the settings, similar to those of a scenario file. With a custom workload, its
+            ``workload`` is ``custom``, and its field ``custom`` describes the workload; otherwise
+            that field is None.
         clusters: what the run asked for, one for each acknowledgment level and size. Never empty.
-        ack: what the nodes reported, like ``delay_ms``, ``links`` and ``delay_model``.
+        seed, engine, followers, planned_trials: as in a sweep's ``summary.json``.
+        ack: as in a sweep's ``summary.json``. It is what the nodes reported, like ``delay_ms``,
+            ``links`` and ``delay_model``.
+        delay_ms: the range of the link delays.
+        links: the link to each follower.
+        delay_model: the model of the link delays.
+        leader_url: the address of the leader.
+        follower_names: the replicas of an existing cluster that counted toward k.
+        left_out_names: its other replicas, if they could nevertheless acknowledge writes.
+        attach: how the cluster was attached.
+        revealed: what an existing cluster revealed at the start of the run.
+        engine_version, engine_program: the version and the path of the database server.
+        relay_ms: the delay that the relay itself adds.
+        cached_flush_setting: the leader's setting, if it lets flushed writes stay in the drive's
+            cache.
+        pilot: None or absent without a pilot.
     """
 
     run: str
@@ -351,8 +452,13 @@ class Run(msgspec.Struct, frozen=True):
     lost_line: bool = False
     """Whether the last line of ``trials.jsonl`` was truncated, and is therefore ignored."""
     set_aside: list[TrialRow] = []
-    """Burn-ins, and attempts that were repeated: nothing is computed from them."""
+    """Burn-ins, and attempts that were repeated: no figure is computed from them."""
     timeline: list[TrialSecond] = []
+
+    @property
+    def has_mismatch(self) -> bool:
+        """Whether the replicas differed after any trial. Later trials can overwrite such keys."""
+        return any(row.parity.status == "mismatch" for row in (*self.rows, *self.set_aside))
 
 
 def response_histogram(part: OperationRow) -> LatencyCounts:

@@ -6,7 +6,10 @@ import errno
 import secrets
 import socket
 from contextlib import ExitStack, suppress
+from typing import Any, Literal
 from urllib.parse import urlsplit
+
+import psutil
 
 from orchestration.errors import UsageError, bad_value
 
@@ -15,6 +18,23 @@ HOST = "127.0.0.1"
 # connection could take the port of a node that is down, even by connecting to itself.
 PORTS = range(20_000, 32_768)
 MAX_ATTEMPTS = 1_000
+LISTING_ATTEMPTS = 10
+_reserved: set[int] = set()
+
+
+def connections(kind: Literal["tcp", "tcp4"]) -> list[Any]:
+    """Return the machine's sockets. On Windows, psutil fails if more are opened while it reads."""
+    for _ in range(LISTING_ATTEMPTS):
+        try:
+            return psutil.net_connections(kind)
+        except RuntimeError as error:
+            problem = error
+    raise OSError(str(problem))
+
+
+def reserve(port: int) -> None:
+    """Keep `free_ports` from returning a port that a program of the user will need."""
+    _reserved.add(port)
 
 
 def free_ports(count: int) -> list[int]:
@@ -25,7 +45,8 @@ def free_ports(count: int) -> list[int]:
 
 def _bind_free_port(probe: socket.socket) -> int:
     for _ in range(MAX_ATTEMPTS):
-        port = secrets.choice(PORTS)
+        if (port := secrets.choice(PORTS)) in _reserved:
+            continue
         with suppress(OSError):
             probe.bind((HOST, port))
             return port

@@ -116,6 +116,8 @@ def print_json(text: str) -> None:
         text.encode(sys.stdout.encoding or "utf-8")
     except UnicodeEncodeError:
         text = f"{json.dumps(json.loads(text), indent=2)}\n"
+    # The console would write some of these as \x7f, which is not JSON.
+    text = _INVISIBLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
     make_console().out(text, end="", highlight=False)
 
 

@@ -9,6 +9,7 @@ import psutil
 
 from orchestration.engines.interface.address import hosts_of, scheme_of
 from orchestration.engines.interface.engine import Engine
+from orchestration.system import network
 
 
 def is_on_this_machine(url: str) -> bool:
@@ -38,7 +39,7 @@ def server_pids(urls: Iterable[str], engine: Engine) -> dict[str, int]:
     if not ports:
         return {}
     try:
-        sockets = psutil.net_connections("tcp")
+        sockets = network.connections("tcp")
     except (psutil.Error, OSError):
         return {}
     listening = [sock for sock in sockets if sock.status == psutil.CONN_LISTEN and sock.laddr]

@@ -21,7 +21,7 @@ from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.locustfile import PROGRAM
-from orchestration.load.contract.passwords import mask_urls
+from orchestration.load.contract.passwords import mask_files, mask_urls
 from orchestration.load.contract.plan import (
     CLIENT_TIMEOUT_S,
     DEFAULT_ENGINE,
@@ -160,6 +160,8 @@ SCENARIOS_WITH_RECORDS = ("ycsb",)
 SLOW_LOADING_KEYS_PER_S = 200.0
 SLOW_LOADING_BYTES_PER_S = 1024 * 1024.0
 LOG_FILE_NAME = "locust.log"
+# Locust's exit code if one of its processes could not start the load.
+REFUSED_EXIT_CODE = 2
 # The result files of the load processes.
 RESULT_PATTERN = "process-*.json"
 # The error that a load process logs if it does not start the load.
@@ -181,6 +183,14 @@ class LoadgenError(QuorumeterError):
             tail = f". The log {log_path} ends with:\n{processes.tail(log_path)}"
         super().__init__(f"{reason}{tail}")
         self.reason = reason
+
+
+class LostWorkerError(LoadgenError):
+    """The trial says nothing about the store, and can be repeated once the worker is replaced."""
+
+
+class UnfitWorkerError(LoadgenError):
+    """A worker cannot start its load, so every further trial would fail too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -267,14 +277,11 @@ def run_locust(
         elif workers is not None:
             workers.begin(locust_run.scenario)
         while not _has_exited(locust):
-            problem = _loss_reason(locust_run, running)
-            if time.monotonic() > deadline_s:
-                problem = (
-                    f"Locust did not finish within {locust_run.longest_s:,.0f} s and was stopped"
-                )
-            if problem:
+            if problem := _why_stuck(locust_run, running, deadline_s):
                 running.stop()  # first, so that the log is complete
                 raise LoadgenError(problem, log_path)
+            if workers is not None:
+                _check_workers(workers)
             on_poll(running.pids if workers is None else workers.pids)
             progress.report()
     finally:
@@ -283,10 +290,19 @@ def run_locust(
             workers.end()
         mask_files(folder)
     progress.report()
+    return _result(locust_run, locust, log_path)
+
+
+def _result(locust_run: LocustRun, locust: Process, log_path: Path) -> TrialResult:
     outcome = describe_exit(locust.pid, locust.wait())
     cause = logged_cause(log_path)
+    if locust_run.workers is not None and locust.returncode == REFUSED_EXIT_CODE:
+        raise UnfitWorkerError(
+            f"The load did not start{cause}. Each worker must reach the database, and needs any "
+            f"password in {PASSWORD_VARIABLE} or {SECRET_VARIABLE}"
+        )
     try:
-        result = read_trial(folder, locust_run.processes)
+        result = read_trial(locust_run.folder, locust_run.processes)
     except ResultsError as error:
         raise LoadgenError(
             outcome + (cause or f" and left no result ({error})"), log_path
@@ -312,14 +328,6 @@ def logged_cause(log_path: Path) -> str:
     return f" after this message: {mask_urls(last_message)}" if last_message else ""
 
 
-def mask_files(folder: Path) -> None:
-    """Mask secrets in Locust's own log and statistics, which quote the URLs of requests."""
-    for path in folder.glob("locust*"):
-        # In the HTML page the data follows a program, which must not be changed.
-        program, marker, data = path.read_bytes().rpartition(b"window.templateArgs = ")
-        path.write_bytes(program + marker + mask_urls(data.decode("latin-1")).encode("latin-1"))
-
-
 def _has_exited(locust: Process) -> bool:
     """Whether Locust exits within `POLL_INTERVAL_S`."""
     with suppress(subprocess.TimeoutExpired):
@@ -328,11 +336,18 @@ def _has_exited(locust: Process) -> bool:
     return False
 
 
-def _loss_reason(locust_run: LocustRun, running: LocustProcesses) -> str:
-    """Why a load process is lost, or ""; Locust itself would wait for it until the deadline."""
-    if locust_run.workers is not None:
-        return locust_run.workers.loss_reason()
-    if locust_run.processes == 1:
+def _check_workers(workers: Workers) -> None:
+    if reason := workers.loss_reason():
+        raise LostWorkerError(reason)
+    if reason := workers.refusal():
+        raise UnfitWorkerError(reason)
+
+
+def _why_stuck(locust_run: LocustRun, running: LocustProcesses, deadline_s: float) -> str:
+    """Why to stop Locust, or "". It would wait for a lost load process until the deadline."""
+    if time.monotonic() > deadline_s:
+        return f"Locust did not finish within {locust_run.longest_s:,.0f} s and was stopped"
+    if locust_run.workers is not None or locust_run.processes == 1:
         return ""
     running.sample()
     exited = running.exited_children()

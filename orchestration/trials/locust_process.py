@@ -50,7 +50,7 @@ class LocustProcesses:
         self._locust = locust
         self._parent = processes.mark(locust.pid)
         self._children: set[processes.ProcessMark] = set()
-        # The children that generate load. Short-lived helpers are seen in one sample at most.
+        # The children that generate load: forks that are seen twice, unlike a starting program.
         self._workers: set[processes.ProcessMark] = set()
 
     @property
@@ -60,9 +60,10 @@ class LocustProcesses:
     def sample(self) -> None:
         """Record all children, because they cannot be found once their parent has exited."""
         with suppress(psutil.Error):
-            for child in psutil.Process(self._locust.pid).children(recursive=True):
+            locust = psutil.Process(self._locust.pid)
+            for child in locust.children(recursive=True):
                 mark = processes.mark(child.pid)
-                if mark in self._children:
+                if mark in self._children - self._workers and _is_fork(child, locust):
                     self._workers.add(mark)
                 self._children.add(mark)
 
@@ -79,3 +80,9 @@ class LocustProcesses:
                 self._locust.wait(TERMINATE_TIMEOUT_S)
         processes.stop([self._parent, *self._children])
         self._locust.wait()
+
+
+def _is_fork(child: psutil.Process, parent: psutil.Process) -> bool:
+    with suppress(psutil.Error):
+        return child.ppid() == parent.pid and child.cmdline() == parent.cmdline()
+    return False

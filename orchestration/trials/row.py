@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -20,25 +19,15 @@ from orchestration.engines.interface.status import ClusterInfo
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
-from orchestration.runs.records import MachineUse, TrialLatency
+from orchestration.runs.records import MachineUse, OperationRow, TrialLatency, TrialRow
 from orchestration.trials.audit import Evidence, audit, core_wait_share, usually_open
 from orchestration.trials.watch import Observations
 
 # The timers of the generator's event loop count in milliseconds: up to one is no lag.
 LOOP_TIMER_MS = 1.0
-# Fields of a `TrialResult` that a row has, too.
-_COPIED = (
-    "offered",
-    "dropped",
-    "unfinished",
-    "open_at_start",
-    "open_at_end",
-    "measured_s",
-    "generator_cpu_share",
-    "generator_lag_ms",
-    "pause_ms",
-    "queued",
-)
+# Fields of a `TrialRow` that are filled in when it is read, and those that are stored only if set.
+_UNSTORED = ("engine_settings", "is_of_first_version")
+_OPTIONAL = ("quorum_setting", "round_trip_ms", "is_log_unchanged", "node_ids")
 
 
 def trial_row(
@@ -48,8 +37,8 @@ def trial_row(
     facts: ClusterInfo,
     observed: Observations,
     started_at: str,
-) -> dict[str, Any]:
-    """All that reports need to know about one trial, as JSON values.
+) -> TrialRow:
+    """All that reports need to know about one trial.
 
     The latencies ``response_ms``, ``service_ms``, ``send_delay_ms``, ``uncorrected_ms`` and
     ``receive_delay_ms`` are of one operation, the headline; counts and rates are of all operations.
@@ -105,47 +94,61 @@ def trial_row(
         is_pgbench=not scenario.uses_locust,
     )
     status, reason = audit(evidence)
-    return {
-        "scenario": scenario.name,
-        "workload": scenario.workload,
-        "ack": facts.ack,
-        "kind": trial.ack,
-        "operation": headline,
-        "engine": renamed.engine_field(scenario.cluster.engine, scenario.cluster.place),
-        "block": trial.block,
-        "attempt": trial.attempt,
-        "k": trial.k,
-        "arrivals": scenario.arrivals,
-        "rate": trial.rate_per_s or scenario.rate_per_s,
-        "users": scenario.users,
-        "processes": scenario.processes,
-        "seed": trial.seed,
-        "warmup_s": scenario.warmup_s,
-        "duration_s": trial.duration_s or scenario.duration_s or 0.0,
-        "delay_ms": list(facts.delay_ms) if facts.delay_ms else None,
-        "links": msgspec.to_builtins(
-            _in_zones(facts.links, links_per_follower(scenario.cluster.custom_links, followers))
-        ),
-        "delay_model": facts.delay_model,
-        "followers": followers,
-        "started_at": started_at,
-        **{name: getattr(result, name) for name in _COPIED},
-        "uncorrected_samples": main.histograms["uncorrected"].total,
-        "samples": total.ok,
-        "errors": dict(total.errors),
-        "offered_rate": result.offered_rate_per_s,
-        "achieved_rate": result.ok_rate_per_s,
-        **{name: msgspec.to_builtins(latency) for name, latency in latencies.items()},
-        "operations": replace(result, operations=operations).to_json()["operations"],
-        "chunks_per_write": _chunks_per_write(result, observed),
-        "contention_share": core_wait_share(evidence),
-        "machine": msgspec.to_builtins(observed.machine),
-        "parity": msgspec.to_builtins(observed.parity),
-        "stamp": status,
-        **reason_fields(
-            reason, renamed.engine_field(scenario.cluster.engine, scenario.cluster.place)
-        ),
-    }
+    row = TrialRow(
+        scenario=scenario.name,
+        workload=scenario.workload,
+        ack=facts.ack,
+        kind=trial.ack,
+        operation=headline,
+        engine=renamed.engine_field(scenario.cluster.engine, scenario.cluster.place),
+        block=trial.block,
+        attempt=trial.attempt,
+        k=trial.k,
+        arrivals=scenario.arrivals,
+        rate=trial.rate_per_s or scenario.rate_per_s,
+        users=scenario.users,
+        processes=scenario.processes,
+        seed=trial.seed,
+        warmup_s=scenario.warmup_s,
+        duration_s=trial.duration_s or scenario.duration_s or 0.0,
+        delay_ms=facts.delay_ms or None,
+        links=_in_zones(facts.links, links_per_follower(scenario.cluster.custom_links, followers)),
+        delay_model=facts.delay_model,
+        followers=followers,
+        started_at=started_at,
+        offered=result.offered,
+        dropped=result.dropped,
+        unfinished=result.unfinished,
+        open_at_start=result.open_at_start,
+        open_at_end=result.open_at_end,
+        measured_s=result.measured_s,
+        generator_cpu_share=result.generator_cpu_share,
+        generator_lag_ms=result.generator_lag_ms,
+        pause_ms=result.pause_ms,
+        queued=result.queued,
+        uncorrected_samples=main.histograms["uncorrected"].total,
+        samples=total.ok,
+        errors=dict(total.errors),
+        offered_rate=result.offered_rate_per_s,
+        achieved_rate=result.ok_rate_per_s,
+        response_ms=latencies["response_ms"],
+        service_ms=latencies["service_ms"],
+        send_delay_ms=latencies["send_delay_ms"],
+        uncorrected_ms=latencies["uncorrected_ms"],
+        receive_delay_ms=latencies["receive_delay_ms"],
+        operations={name: _operation_row(part) for name, part in operations.items()},
+        chunks_per_write=_chunks_per_write(result, observed),
+        contention_share=core_wait_share(evidence),
+        machine=observed.machine,
+        parity=observed.parity,
+        status=status,
+    )
+    return with_reason(row, reason) if reason else row
+
+
+def _operation_row(part: OperationResult) -> OperationRow:
+    histograms = {name: histogram.encode() for name, histogram in part.histograms.items()}
+    return OperationRow(part.ok, dict(part.errors), histograms)
 
 
 def _needed_connections(result: TrialResult, link_waits_ms: Mapping[str, float]) -> float:
@@ -168,26 +171,25 @@ def _with_total(
     return {ALL_REQUESTS: total, **named}
 
 
-def reason_fields(reason: Reason | None, engine: str) -> dict[str, Any]:
-    """Return the fields of a row that say why its trial is not ok."""
-    if reason is None:
-        return {"reason": "", "reason_code": "", "reason_values": {}}
-    return {
-        "reason": reason.describe(engine),
-        "reason_code": str(reason.code),
-        "reason_values": dict(reason.values),
-    }
+def with_reason(row: TrialRow, reason: Reason) -> TrialRow:
+    """Return the row with the reason why its trial is not ok."""
+    return msgspec.structs.replace(
+        row,
+        reason=reason.describe(row.engine),
+        reason_code=str(reason.code),
+        reason_values=dict(reason.values),
+    )
 
 
-def _in_zones(cluster_links: Sequence[Link], scenario_links: Sequence[Link]) -> Sequence[Link]:
+def _in_zones(cluster_links: Sequence[Link], scenario_links: Sequence[Link]) -> tuple[Link, ...]:
     """Return the links of a cluster, which does not know its zones, with those of the scenario."""
     if not any(link.zone or link.leader_zone for link in scenario_links):
-        return cluster_links
+        return tuple(cluster_links)
     pairs = zip(cluster_links or scenario_links, scenario_links, strict=True)
-    return [
+    return tuple(
         replace(configured, delay_ms=link.delay_ms, ack_ms=link.ack_ms)
         for link, configured in pairs
-    ]
+    )
 
 
 def _chunks_per_write(result: TrialResult, observed: Observations) -> float | None:
@@ -241,9 +243,14 @@ def at_quorum(result: TrialResult, k: int, waits: Counter[tuple[int, float]]) ->
     return replace(result, operations={**result.operations, **waiting})
 
 
-def append_row(path: Path, row: Mapping[str, Any]) -> None:
+def append_row(path: Path, row: TrialRow) -> None:
+    fields = {
+        name: value
+        for name, value in msgspec.to_builtins(row).items()
+        if name not in _UNSTORED and (value or name not in _OPTIONAL)
+    }
     with path.open("a", encoding="utf-8") as file:
-        file.write(json.dumps(renamed.with_old_names(row), allow_nan=False) + "\n")
+        file.write(json.dumps(renamed.with_old_names(fields), allow_nan=False) + "\n")
 
 
 def _receive_delay(result: TrialResult, machine: MachineUse) -> TrialLatency:

@@ -61,7 +61,7 @@ class Workers:
         self._are_local = options.address is None
         self._address = options.address or Address(HOST, free_ports(1)[0])
         self._locust_port = free_ports(1)[0] if self._are_local else self._address.port + 1
-        self._environment = {**os.environ, **user_folders.as_variables(), **(environment or {})}
+        self._environment = {**user_folders.as_variables(), **(environment or {})}
         self._cores = cores
         self._version = quorumeter_version() if version is None else version
         self._server: socket.socket | None = None
@@ -118,12 +118,12 @@ class Workers:
             for child in self._children[-missing:]:
                 if child.process.poll() is not None:
                     raise QuorumeterError(
-                        "A worker exited before it joined the sweep. Its log ends with:\n"
+                        "A worker exited before it joined the run. Its log ends with:\n"
                         f"{processes.tail(child.log_path)}"
                     )
             if time.monotonic() > deadline_s:
                 raise QuorumeterError(
-                    f"Only {len(self._joined)} of {count(self._count, 'worker')} joined the sweep "
+                    f"Only {len(self._joined)} of {count(self._count, 'worker')} joined the run "
                     "in time. Start all workers, and check that they can reach this machine."
                 )
 
@@ -146,6 +146,10 @@ class Workers:
         """A sentence about the first worker that was lost in this trial; "" if none was."""
         return next(filter(None, (worker.loss_reason() for worker in self._joined)), "")
 
+    def refusal(self) -> str:
+        """A sentence about the first worker that cannot run this trial; "" if all can."""
+        return next(filter(None, (worker.refusal() for worker in self._joined)), "")
+
     def end(self) -> None:
         """Stop the load of all workers, and wait until their Locust processes have exited."""
         for worker in self._joined:
@@ -167,7 +171,9 @@ class Workers:
         host, port = server.getsockname()
         command = [sys.executable, "-m", "orchestration", "worker", f"{host}:{port}"]
         log_path = self._folder / f"worker{len(self._children)}.log"
-        process = processes.spawn(command, self._environment, log_path, self._cores)
+        # Only now, because a local cluster hides the variables of the user's own servers.
+        environment = os.environ | self._environment
+        process = processes.spawn(command, environment, log_path, self._cores)
         return _Child(process, processes.mark(process.pid), log_path)
 
     def _admit(self, server: socket.socket) -> None:
@@ -183,8 +189,8 @@ class Workers:
                 return
             if isinstance(hello, Hello):
                 reason = (
-                    f"The worker {hello.name} runs quorumeter {hello.version}, but the sweep runs "
-                    f"{self._version}. Install the same version on both machines."
+                    f"The worker {hello.name} runs quorumeter {hello.version}, but the controller "
+                    f"runs {self._version}. Install the same version on both machines."
                 )
                 channel.send(Refusal(reason))
                 self._say(reason)
@@ -235,11 +241,12 @@ class _Worker:
             return (
                 f"Worker {self._name} was lost: its process exited, or its machine is unreachable"
             )
-        if self._refusal:
-            return f"Worker {self._name} cannot run the trial: {self._refusal}"
         if self._exit_code:
             return f"Worker {self._name} was lost: {describe_exit(self.pid or 0, self._exit_code)}"
         return ""
+
+    def refusal(self) -> str:
+        return self._refusal and f"Worker {self._name} cannot run the trial: {self._refusal}"
 
     def send(self, message: Begin | End) -> None:
         try:

@@ -1,6 +1,7 @@
 """A user's own locustfile in one trial, in workers, and on the live page."""
 
 import json
+import shlex
 import textwrap
 import threading
 import time
@@ -19,6 +20,7 @@ from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import MAX_REQUEST_NAMES
 from orchestration.runner.custom import read_locustfile
+from orchestration.runs.records import read_run
 from orchestration.trials.inspection import inspect_locustfile
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.locust_process import locust_spawner
@@ -371,6 +373,23 @@ def test_secrets_in_urls_reach_no_file(write, run, tmp_path):
     assert json.loads(data.partition("\n")[0])["requests_statistics"]
 
 
+@pytest.mark.parametrize("processes", [1, 2])
+def test_secrets_in_urls_are_masked_if_the_tool_is_gone(
+    write, run, tmp_path, monkeypatch, processes
+):
+    """If the tool is killed, Locust still writes its files."""
+    monkeypatch.setattr("orchestration.trials.locust.mask_files", lambda _: None)
+    path = write("""
+        SECRET = "hunter2"
+        class Buyer(HttpUser):
+            wait_time = constant(0.1)
+            tasks = [lambda self: self.client.get(f"/?token={SECRET}")]
+    """)
+    run(path, users=2, processes=processes, has_html=True)
+    files = (tmp_path / "trial").iterdir()
+    assert [file.name for file in files if "hunter2" in file.read_text()] == []
+
+
 def test_each_trial_draws_other_random_numbers(write, run, application):
     path = write("""
         import random
@@ -409,6 +428,17 @@ def test_file_that_quits_ends_the_trial_early(write, run):
 def test_unusable_file_is_refused(write, source, arguments, message):
     with pytest.raises(UsageError, match=message):
         inspect_locustfile(write(source), arguments)
+
+
+def test_locust_options_cannot_replace_the_k_of_a_trial(write):
+    path = write("""
+        from orchestration.load.user import KvUser
+
+        class Writer(KvUser):
+            pass
+    """)
+    with pytest.raises(UsageError, match="cannot set --write-quorum"):
+        inspect_locustfile(path, ["--max-in-flight=5", "--write-quorum", "0"])
 
 
 def test_remote_worker_runs_only_an_identical_file_below_its_directory(write, monkeypatch):
@@ -464,6 +494,41 @@ def test_live_page_has_a_row_per_request_name(tool, write, application):
         assert "--attach" in state["command"]
         assert state["command"].endswith("--users 5")
         web.click("load", "0", then="Choose a number of users")
+
+
+def test_example_for_the_store_runs_in_a_sweep(tool, tmp_path):
+    short = "--k", "0,1", "--followers", "1", "--trials", "1", "--warmup", "1s", "--duration", "1s"
+    done = tool.run("sweep", "-f", "locustfiles/http_user.py", *short, "--out", tmp_path / "out")
+    assert "StoreUser: 10 users, the cluster" in done.stderr
+    rows = read_run(tmp_path / "out" / "latest").rows
+    assert [(row.k, row.errors) for row in sorted(rows, key=lambda row: row.k)] == [
+        (0, {}),
+        (1, {}),
+    ]
+    assert all(row.operations["PUT /kv/{key}"].ok for row in rows)
+
+
+def test_example_for_the_store_runs_on_the_live_page(tool):
+    with playing(tool, "--followers", "1", "-f", "locustfiles/http_user.py") as web:
+        web.click("load", "5")
+        state = web.until(lambda state: state["rows"] and len(state["rows"][0]["requests"]) == 2)
+    assert state["rows"][0]["failed"] == "0"
+
+
+def test_live_page_suggests_no_init_for_the_background_cluster(tool, require_server, write):
+    require_server("postgres")
+    path = write("""
+        class Idle(HttpUser):
+            @task
+            def idle(self):
+                pass
+    """)
+    tool.run("up", "--engine", "postgres", "--followers", "1")
+    options = "-f", path, "--host", "http://127.0.0.1:1", "--init", "locustfiles/checkout.sql"
+    with playing(tool, *options) as web:
+        _, *arguments = shlex.split(web.shown()["command"])
+    result = tool.run(*arguments, "--dry-run")
+    assert result.returncode == 0, result.stderr
 
 
 def test_live_page_runs_a_sql_user_on_tables_from_init(tool, require_server):

@@ -16,15 +16,19 @@ import psutil
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.commands.web.controller import Controller
 from orchestration.engines.background import lookup
 from orchestration.engines.background.messages import Call, Reply, read_record
+from orchestration.engines.background.proxy import ClusterProxy
 from orchestration.engines.base import ownership
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.administration import FailoverRequest
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelClosedError
+from orchestration.load.contract.live import Click
 from orchestration.system import processes
 from tests.cluster.nodes import wait_until
 from tests.cluster.plugin_site import site, with_packages  # noqa: F401 - a fixture
@@ -215,6 +219,102 @@ def test_switchover_and_watch(tool, state, require_server):
     assert read_record(state).leader_url != read_record(state).nodes[0].url
 
 
+@pytest.mark.usefixtures("state")
+def test_failover_waits_for_the_followers_to_reconnect(tool, require_server):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "2", "--k", "1", "--delay", "100")
+    succeed(tool, "node", "kill", "leader")
+    assert succeed(tool, "failover", "--yes", "--json")["promotion"]["write_problem"] == ""
+
+
+@pytest.mark.parametrize("is_isolated", [False, True])
+@pytest.mark.usefixtures("state")
+def test_node_that_missed_a_failover_is_not_promoted(tool, require_server, is_isolated):
+    """Its position can be the highest, although it lacks every write since then."""
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "5", "--k", "3", "--delay", "1")
+    background, engine = lookup.current(), find("valkey")
+    with background.connect(ClusterContext()) as cluster:
+        for number in range(2, 6):
+            cluster.isolate(f"follower{number}", is_on=True)
+        change_keys(engine, background.leader_url, "", {"lost": "x" * 10_000}, k=1)
+        cluster.isolate("follower1", is_on=is_isolated)
+        succeed(tool, "node", "freeze", "follower1")
+        succeed(tool, "node", "kill", "leader")
+        with background.administer() as administration:
+            first = administration.plan_failover(FailoverRequest()).decision.execute().leader
+        succeed(tool, "node", "thaw", "follower1")
+        wait_until(lambda: "missed a failover" in cluster.status().node("follower1").detail, "thaw")
+        wait_until(lambda: sum(node.lag == 0 for node in cluster.status().nodes) == 3, "3 follow")
+        change_keys(engine, background.leader_url, "", {"kept": "1"}, k=3)
+        succeed(tool, "node", "kill", first)
+        with background.administer() as administration:
+            plan = administration.plan_failover(FailoverRequest())
+            assert plan.decision.execute().data_loss == ""
+        assert cluster.contents(background.leader_url) == {"kept": "1"}
+        assert "follower1 will be killed, because it missed a failover." in plan.explanation
+
+
+@pytest.mark.parametrize("is_leaving", [False, True])
+@pytest.mark.usefixtures("state")
+def test_live_page_promotes_no_node_that_missed_a_failover(tool, require_server, is_leaving):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "5", "--k", "3", "--delay", "1")
+    background, engine = lookup.current(), find("valkey")
+    with background.connect(ClusterContext()) as cluster:
+        page = Controller(cluster, engine, ())
+
+        def click(action, name):
+            page.poll()
+            return page.act(Click(action, name))
+
+        for number in range(2, 6):
+            cluster.isolate(f"follower{number}", is_on=True)
+        change_keys(engine, background.leader_url, "", {"lost": "x" * 10_000}, k=1)
+        click("freeze", "follower1")
+        click("kill", "leader")
+        first = click("replace", "leader").leader
+        wait_until(lambda: sum(node.lag == 0 for node in cluster.status().nodes) == 3, "3 follow")
+        change_keys(engine, background.leader_url, "", {"kept": "1"}, k=3)
+        click("kill", first)
+        click("thaw", "follower1")
+        if is_leaving:
+            page.undo_faults()
+            assert cluster.status().node("follower1").state != "killed"
+        else:
+            click("replace", first)
+        assert cluster.contents(background.leader_url) == {"kept": "1"}
+
+
+@pytest.mark.usefixtures("state")
+def test_switchover_is_reported_if_the_old_leader_cannot_restart(tool, require_server, monkeypatch):
+    def restart(_cluster, _name):
+        raise ClusterError("The disk is full.")
+
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "2", "--k", "2")
+    monkeypatch.setattr(ClusterProxy, "restart", restart, raising=False)
+    done = execute(tool, ("failover", "--to", "follower2", "--k", "1", "--yes", "--json"), {})
+    assert "New primary: follower2 (k=1)." in done.stderr
+    assert json.loads(done.stdout)["promotion"]["write_problem"] == ""
+    assert "The disk is full." in done.stderr
+    assert done.returncode == 2
+
+
+@pytest.mark.usefixtures("state")
+def test_promotion_is_reported_if_k_cannot_be_set(tool, require_server, monkeypatch):
+    def set_quorum(_cluster, _k):
+        raise ClusterError("The server is busy.")
+
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "2", "--k", "2")
+    monkeypatch.setattr(ClusterProxy, "set_quorum", set_quorum, raising=False)
+    done = execute(tool, ("failover", "--to", "follower2", "--k", "1", "--yes", "--json"), {})
+    assert "New primary: follower2 (k=2)." in done.stderr
+    assert "The server is busy." in json.loads(done.stdout)["promotion"]["write_problem"]
+    assert done.returncode == 2
+
+
 def test_engine_that_elects_its_leader_is_not_promoted(tool, state, require_server, tmp_path):
     require_server("etcd")
     assert "--k does not apply" in refuse(tool, "up", "--engine", "etcd", "--k", "1", code=64)
@@ -268,3 +368,21 @@ def test_built_in_store_gets_a_data_folder_for_fsync(tool, state, tmp_path):
     assert lookup.current().spec.ack == "fsync"
     lookup.stop()
     assert [*(tmp_path / "data").glob("leader/*")]
+
+
+@pytest.mark.usefixtures("state")
+def test_up_continues_with_the_ports_leader_and_quorum_of_a_data_folder(tool, tmp_path):
+    up = ("up", "--followers", "1", "--delay", "0", "--data-dir", tmp_path / "data", "--json")
+    first = succeed(tool, *up, "--k", "1")
+    succeed(tool, "failover", "--to", "follower1", "--yes")
+    lookup.stop()
+    done = execute(tool, (*up, "--k", "0"), {})
+    assert done.returncode == 0, done.stderr
+    again = json.loads(done.stdout)
+    assert [again["leader_url"]] == first["follower_urls"]
+    assert again["follower_urls"] == [first["leader_url"]]
+    assert "keeps k=1" in done.stderr
+    lookup.stop()
+    fewer = execute(tool, (*up, "--followers", "0"), {})
+    assert fewer.returncode == 64
+    assert "Pass --followers 1" in fewer.stderr

@@ -27,7 +27,12 @@ def assert_measured(tool, out, *options):
 
 
 @pytest.mark.parametrize(
-    ("engine", "workload"), [("postgres", ("--pgbench", "simple-update")), ("patroni", ())]
+    ("engine", "workload"),
+    [
+        ("postgres", ("--pgbench", "simple-update")),
+        ("postgres", ("--workers", "1")),
+        ("patroni", ()),
+    ],
 )
 def test_sweep_ignores_them(tool, require_server, tmp_path, engine, workload):
     require_server(engine)

@@ -132,7 +132,9 @@ def test_other_commands_know_the_cluster_of_web_until_it_ends(tool):
         assert tool.run("node", "kill", "follower1").returncode == 0
         assert tool.run("node", "start", "follower1").returncode == 0
         assert tool.run("failover", "--dry-run").returncode == 0
-        assert "No background cluster is running" in tool.run("down").stdout
+        outcome = tool.run("down").stdout
+        assert "No background cluster is running" in outcome
+        assert "quorumeter web" in " ".join(outcome.split())
         assert len(tool.processes("kv_app")) == 2
         assert tool.run("up", "--followers", "0").returncode == 0
         assert len(json.loads(tool.run("status", "--json").stdout)["nodes"]) == 1

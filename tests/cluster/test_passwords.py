@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from orchestration.engines.postgres.local import PostgresCluster
-from tests.cluster.tool import Tool
+from tests.cluster.tool import Tool, assert_told
 from tests.orchestration.clusters import cluster_of
 
 SECRET = "hush-4711-hush"
@@ -62,22 +63,25 @@ class CommandLines:
 
 SHORT = ("--k", "0,1", "--warmup", "0s", "--duration", "1s", "--yes")
 COMMANDS = {
-    "sweep": ("sweep", *SHORT, "--trials", "1"),
-    "refused": ("sweep", "--k", "7", "--yes"),
-    "dry-run": ("sweep", "--dry-run"),
+    "sweep": (("sweep", *SHORT, "--trials", "1"), None),
+    "refused": (("sweep", "--k", "7", "--yes"), 64),
+    "dry-run": (("sweep", "--dry-run"), 0),
 }
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="command lines are read from /proc")
-@pytest.mark.parametrize("arguments", COMMANDS.values(), ids=COMMANDS)
-def test_password_is_nowhere_to_be_read(url, arguments, tmp_path):
+@pytest.mark.parametrize(("arguments", "exit_code"), COMMANDS.values(), ids=COMMANDS)
+def test_password_is_nowhere_to_be_read(url, arguments, exit_code, tmp_path):
     """Neither on any command line of the machine, nor in what is printed or written."""
     tool = Tool(tmp_path / "home")
     with CommandLines() as lines:
         done = tool.run(
             *arguments, "--attach", url, "--out", tmp_path / "out", QUORUMETER_PASSWORD=SECRET
         )
-    assert done.returncode in {0, 2, 64, 99}, done.stderr
+    if exit_code is None:
+        assert_told(done.returncode, tmp_path / "out")
+    else:
+        assert done.returncode == exit_code, done.stderr
     assert any(b"orchestration" in line for line in lines)
     assert not [line for line in lines if SECRET.encode() in line]
     assert SECRET not in done.stdout + done.stderr
@@ -115,3 +119,10 @@ def test_password_file_that_others_can_read_is_refused(tmp_path):
     )
     assert done.returncode == 64
     assert f"chmod 600 {path}" in done.stderr
+
+
+def test_password_can_come_from_a_pipe(url, tmp_path):
+    os.mkfifo(pipe := tmp_path / "password", 0o600)
+    threading.Thread(target=pipe.write_text, args=[SECRET], daemon=True).start()
+    options = ("--trials=1", "--attach", url, "--password-file", pipe, "--out", tmp_path / "out")
+    assert_told(Tool(tmp_path / "home").run("sweep", *SHORT, *options).returncode, tmp_path / "out")

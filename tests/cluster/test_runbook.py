@@ -9,6 +9,11 @@ from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 
 
+def test_memo_says_how_to_send_the_token():
+    """Nodes on a network need one, and refuse the requests of the memo without it."""
+    assert "Authorization: Bearer $CLUSTER_TOKEN" in memo_for("kv", followers=3, k=2)["Change"]
+
+
 def test_memo_works_from_configuration_to_rollback(make_cluster, tool, tmp_path, require_program):
     require_program("curl")
     memo = memo_for("kv", followers=3, k=2)

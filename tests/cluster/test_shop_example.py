@@ -14,6 +14,7 @@ import pytest
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from tests.cluster.background import tool
 from tests.cluster.shop_script import DELAY_MS, documented_script
+from tests.cluster.tool import assert_told
 from tests.docs.pages import ROOT
 
 __all__ = ["tool"]
@@ -51,12 +52,13 @@ def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, require_server, re
             start_new_session=True,
         )
     try:
-        assert shell.wait(300) in {0, 2}, log.read_text()
+        exit_code = shell.wait(300)
     finally:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGTERM)
     trials = next(tool.home.glob("reports/**/trials.jsonl"), None)
     assert trials, log.read_text()
+    assert_told(exit_code, tool.home / "reports")
     # A busy machine makes trials invalid, but does not change how often a request waits.
     rows = [json.loads(line) for line in trials.read_text().splitlines()]
     for name, commits in COMMITS.items():

@@ -195,16 +195,25 @@ def test_sweep_interrupted_halfway_leaves_a_report_and_no_process(tool, tmp_path
     assert "interrupted" in (run / "report.html").read_text("utf-8").lower()
 
 
+def cores_of(running):
+    """The cores of those processes that have not exited since they were listed."""
+    cores = set()
+    for process in running:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            cores.update(process.cpu_affinity())
+    return cores
+
+
 def test_sweep_that_was_stopped_is_finished_by_resume(tool, tmp_path):
     """Only what is missing is measured, in the order and with the seeds of the first plan."""
     out = tmp_path / "out"
     arguments = ("sweep", "--k", "0-1", "--followers", "2", *SHORT, *PIN, "--out", out)
     with tool.started(*arguments) as process:
         wait_rows(out, 1)
-        locust = wait_until(tool.load, "the next trial is under way")
+        wait_until(tool.load, "the next trial is under way")
         if PIN:
-            cores = [set(each.cpu_affinity()) for each in (tool.node("leader"), locust[0])]
-            assert not set.intersection(*cores)
+            load_cores = wait_until(lambda: cores_of(tool.load()), "Locust runs")
+            assert load_cores.isdisjoint(tool.node("leader").cpu_affinity())
         process.send_signal(signal.SIGINT)
         process.communicate(timeout=30)
     first = rows_of(out)

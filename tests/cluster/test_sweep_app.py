@@ -26,11 +26,15 @@ first = connect()
 if mode != "pool":
     first.close()
 print("database port", os.environ["DATABASE_PORT"])
+requests = []
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path != "/" and mode == "exit":
             os._exit(7)
         if self.path != "/" and mode == "reconnect":
+            connect().close()
+        requests.append(self.path)
+        if len(requests) > 13 and mode == "lazy":
             connect().close()
         self.send_response(200)
         self.end_headers()
@@ -75,6 +79,13 @@ def test_a_resumed_sweep_starts_the_application_on_each_cluster(tool, require_se
 def test_a_connection_that_stays_open_counts_on_mariadb(tool, require_server):
     require_server("mariadb")
     result = tool.run(*sweep(tool, "pool", "--engine=mariadb", "--followers=1"))
+    assert rows_of(tool.home / "out"), result.stderr
+
+
+def test_the_first_connection_may_come_during_the_warm_up(tool, require_server):
+    """The locustfile needs over a second for the requests that precede it."""
+    require_server("postgres")
+    result = tool.run(*sweep(tool, "lazy", "--engine=postgres", "--followers=1", "--warmup=10"))
     assert rows_of(tool.home / "out"), result.stderr
 
 

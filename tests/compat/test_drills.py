@@ -1,4 +1,4 @@
-"""Drills of released versions: a restart (0.3.0), and a switchover with an application (0.4.0)."""
+"""Drills, estimates and rehearsals of the versions that introduced their formats."""
 
 import json
 import shutil
@@ -38,12 +38,35 @@ def assert_results_are_kept(folder):
     assert_contains(json.loads((folder / "summary.json").read_bytes()), SUMMARY)
 
 
-def test_request_log_keeps_its_results_and_gains_an_interval(tmp_path, quorumeter):
-    shutil.unpack_archive(Path(__file__).parent / "d3518381" / "drill.zip", tmp_path / "run")
-    path = tmp_path / "run" / "summary.json"
-    old = json.loads(path.read_bytes())
-    assert quorumeter("report", path.parent).code == 0
-    assert_contains(new := json.loads(path.read_bytes()), old)
+@pytest.fixture
+def reported(tmp_path, quorumeter):
+    """Reports a zipped run again, and returns its old and its new summary."""
+
+    def report(archive, code=0):
+        shutil.unpack_archive(Path(__file__).parent / archive, tmp_path / "run")
+        path = tmp_path / "run" / "summary.json"
+        old = json.loads(path.read_bytes())
+        result = quorumeter("report", path.parent)
+        assert result.code == code, result.err
+        assert (path.parent / "report.html").is_file()
+        return old, json.loads(path.read_bytes())
+
+    return report
+
+
+def test_estimate_keeps_its_results(reported):
+    old, new = reported("d3518381/estimate.zip")
+    assert_contains(new, old)
+
+
+def test_rehearsal_keeps_its_results(reported):
+    old, new = reported("28a35b7f/rehearsal.zip", code=99)
+    assert_contains(new, old)
+
+
+def test_request_log_keeps_its_results_and_gains_an_interval(reported):
+    old, new = reported("d3518381/drill.zip")
+    assert_contains(new, old)
     app = new["application"]
     assert 2 < app["downtime_at_least_s"] <= app["downtime_s"] <= app["downtime_at_most_s"] < 3
 

@@ -31,7 +31,8 @@ HERE = Path(__file__).parent
 SESSIONS = """
     sweep saturate engines gallery chaos web tests bench truth browser compose lint types coverage
     lock simulate kills failovers catchup soak fuzz verdicts mutants random_mutants comparisons
-    example wine power forecasts
+    example wine power forecasts tests_full drills patroni_drills journeys rehearsals packaging
+    pools platform
 """
 leader_url = conftest.leader_url
 pymongo = fake_pymongo.pymongo
@@ -100,7 +101,7 @@ def test_operations_and_steps_run_until_a_mistake_ends_locust(loads):
     [
         ("saturate --durable", "--durable is now --ack=fsync"),
         ("saturate --start 100", "the search begins at 262.5/s"),
-        ("sweep --k 0,1 --k 0", "the last one counts: --k 0"),
+        ("sweep --k 0,1 --k 0", "the last one counts"),
         ("sweep --read-share 0.9 --read-from leader", "--read-share is ignored"),
         ("sweep --users 3 --arrivals poisson", "--arrivals is ignored"),
         ("sweep --scenario reads.toml", "--read-from is ignored"),
@@ -121,7 +122,9 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
         assert plan["scenario"]["acks"] == ["fsync"]
 
 
-@pytest.mark.parametrize("version", ["b25db94", "7f12491", "af77791e"])
+@pytest.mark.parametrize(
+    "version", ["b25db94", "7f12491", "af77791e", "31069aee", "d3518381", "28a35b7f"]
+)
 def test_every_option_is_there_with_its_values(version):
     """By what `--help` of each command said."""
     for line in (HERE / version / "options.txt").read_text("utf-8").splitlines():

@@ -1,9 +1,11 @@
-"""Records what the tool of a released version stores, as fixtures for `test_stored.py`.
+"""Records what the tool of a released version stores, as fixtures for the tests in this folder.
 
 Run it on an idle machine that has PostgreSQL, with the interpreter of an environment in which the
 released version is installed::
 
-    RELEASE/.nox/dev/bin/python tests/compat/write_runs.py COMMIT
+    RELEASE/.nox/dev/bin/python tests/compat/write_runs.py COMMIT PART...
+
+The parts are ``runs``, ``options``, ``estimate`` and ``rehearsal``.
 """
 
 import json
@@ -14,10 +16,13 @@ import signal
 import subprocess
 import sys
 import tempfile
+from contextlib import contextmanager
 from pathlib import Path
+from zipfile import ZIP_DEFLATED, ZipFile
 
 import click
 
+import orchestration
 from orchestration.cli.main import cli
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 
@@ -33,6 +38,7 @@ COMMANDS = {
 }
 STOPPED = "sweep --k 1 --trials 3 --followers 1 --delay 0:5 --duration 1 --rate 200"
 ATTACHED = "sweep --yes --k 0,1 --trials 3 --rate 100 --duration 2 --attach"
+REHEARSAL = "drill --engine postgres -f locustfile.py --host http://127.0.0.1:28000 --users 3"
 KEPT = {
     *("manifest.json", "trials.jsonl", "set_aside.jsonl", "rounds.jsonl", "parts.jsonl"),
     *("summary.json", "saturation.json", "noise_floor.json", "comparison.json"),
@@ -60,7 +66,9 @@ def record_stopped_sweep():
     sweep.wait()
 
 
-def record_attached_sweep():
+@contextmanager
+def postgres():
+    os.environ["QUORUMETER_PASSWORD"] = PASSWORD
     order = ClusterOrder(
         place="local",
         followers=2,
@@ -74,7 +82,7 @@ def record_attached_sweep():
     try:
         cluster.start()
         cluster._ask(cluster.leader_url, "DROP SCHEMA quorumeter CASCADE")
-        start_run("attached", f"{ATTACHED} {cluster.leader_url}").wait()
+        yield cluster
     finally:
         cluster.stop()
 
@@ -88,36 +96,71 @@ def background_cluster():
     return json.dumps(state, indent=2) + "\n"
 
 
-def options():
-    """Returns a line for each option of each command, with its values if it has a list of them."""
-    return "".join(
+def record_options(target):
+    """Writes a line for each option of each command, with its values if it has a list of them."""
+    lines = (
         " ".join([name, word, *getattr(parameter.type, "choices", ())]) + "\n"
         for name, command in {"quorumeter": cli, **cli.commands}.items()
         for parameter in command.get_params(click.Context(command))
         for word in parameter.opts
     )
+    (target / "options.txt").write_text("".join(lines))
 
 
-def record(target):
-    os.environ |= {"QUORUMETER_STATE_DIR": str(Path("state").resolve())}
+def without_this_machine(text):
+    text = text.replace(f"{Path.cwd()}/", "")
+    return re.sub(r'("machine_id": ?)"\w+"', r'\1"000000000000"', text)
+
+
+def archive(run, target):
+    """Zips the data of a run, without its pages, charts and logs."""
+    with ZipFile(target, "w", ZIP_DEFLATED) as zipped:
+        for path in sorted(run.rglob("*.json*")):
+            zipped.writestr(str(path.relative_to(run)), without_this_machine(path.read_text()))
+
+
+def record_estimate(target):
+    with postgres() as cluster:
+        cluster._ask(cluster.leader_url, "CREATE TABLE orders (n int)")
+        estimate = start("estimate", cluster.leader_url, "--duration", "10")
+        while estimate.poll() is None:
+            cluster._ask(cluster.leader_url, "INSERT INTO orders VALUES (1)")
+    (run,) = Path("reports/estimate").iterdir()
+    archive(run, target / "estimate.zip")
+
+
+def record_rehearsal(target):
+    shop = Path(orchestration.__file__).parents[1] / "docs" / "examples" / "shop"
+    shutil.copytree(shop, ".", dirs_exist_ok=True)
+    start(*REHEARSAL.split(), "--app", "uvicorn app:app --port 28000").wait()
+    archive(Path("reports/latest").resolve(), target / "rehearsal.zip")
+
+
+def record_runs(target):
     for folder, command in COMMANDS.items():
         start_run(folder, command).wait()
     record_stopped_sweep()
-    os.environ["QUORUMETER_PASSWORD"] = PASSWORD
-    record_attached_sweep()
+    with postgres() as cluster:
+        start_run("attached", f"{ATTACHED} {cluster.leader_url}").wait()
     start("compare", *sorted(Path("calibrated").glob("*/*/2*")), "--out", "compared").wait()
     for path in Path().rglob("*.json*"):
         if path.name in KEPT and not path.is_symlink():
-            text = path.read_text().replace(f"{Path.cwd()}/", "")
-            text = re.sub(r'("machine_id": ?)"\w+"', r'\1"000000000000"', text)
             (target / path).parent.mkdir(parents=True, exist_ok=True)
-            (target / path).write_text(text)
+            (target / path).write_text(without_this_machine(path.read_text()))
     (target / "cluster.json").write_text(background_cluster())
-    (target / "options.txt").write_text(options())
 
 
+PARTS = {
+    "runs": record_runs,
+    "options": record_options,
+    "estimate": record_estimate,
+    "rehearsal": record_rehearsal,
+}
 if __name__ == "__main__":
     fixtures = Path(__file__).parent.resolve() / sys.argv[1]
     os.chdir(scratch := tempfile.mkdtemp())
-    record(fixtures)
+    os.environ["QUORUMETER_STATE_DIR"] = str(Path("state").resolve())
+    fixtures.mkdir(exist_ok=True)
+    for part in sys.argv[2:]:
+        PARTS[part](fixtures)
     shutil.rmtree(scratch)

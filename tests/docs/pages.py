@@ -42,11 +42,15 @@ def links_of(page: Path) -> list[str]:
     return [target for target in targets if "://" not in target]
 
 
+def anchor_of(heading: str) -> str:
+    return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+
+
 def anchors_of(page: Path) -> set[str]:
     """The anchors of a page's headings, as GitHub makes them: of equal ones the second gets -1."""
     anchors: set[str] = set()
     for heading in _HEADING.findall(prose_of(page)):
-        words = re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+        words = anchor_of(heading)
         number = sum(anchor == words or anchor.startswith(f"{words}-") for anchor in anchors)
         anchors.add(words if words not in anchors else f"{words}-{number}")
     return anchors
@@ -112,17 +116,11 @@ def table_after(page: Path, heading: str) -> list[list[str]]:
     return rows[2:]
 
 
-def fields_below(page: Path, heading: str) -> dict[str, list[str]]:
-    """The names in the first column of a table; those below a bold row by the name in that row."""
-    fields: dict[str, list[str]] = {"": []}
-    group = ""
-    for first, *_ in table_after(page, heading):
-        if first.startswith("**"):
-            group = first.strip("*`")
-            fields[group] = []
-        else:
-            fields[group] += _INLINE_CODE.findall(first)
-    return fields
+def fields_below(page: Path, heading: str) -> list[str]:
+    """The names in the first column of a table."""
+    return [
+        name for first, *_ in table_after(page, heading) for name in _INLINE_CODE.findall(first)
+    ]
 
 
 def _words(line: str) -> list[str]:

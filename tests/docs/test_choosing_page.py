@@ -2,7 +2,7 @@
 
 import re
 
-from orchestration.commands.advise.requirements import QUANTITY_UNITS
+from orchestration.commands.advise.requirements import MEASURED
 from orchestration.commands.chaos.report import RULES
 from orchestration.commands.gallery import STORIES
 from orchestration.engines.base.faults import FAULTS, injectable
@@ -56,4 +56,4 @@ def test_table_of_rules_has_every_rule():
 
 def test_reference_has_all_that_can_be_required():
     """By the names that the option takes."""
-    assert set(QUANTITY_UNITS) <= set(inline_code_of(ADVICE))
+    assert set(MEASURED.quantities) <= set(inline_code_of(ADVICE))

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 from contextlib import suppress
@@ -20,7 +21,7 @@ from orchestration.engines.interface import probe
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
 from orchestration.system import user_command
-from orchestration.system.network import free_ports
+from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill import advice
 from tests.cluster.tool import Tool
 from tests.docs.pages import ROOT, commands_of, invocations_of, name_of, table_after
@@ -35,6 +36,18 @@ URL = "http://127.0.0.1:8100"
 def parse(*arguments):
     """Returns the options of a drill, without running it."""
     return cli.commands["drill"].make_context("drill", [*arguments]).params
+
+
+def test_worked_example_has_the_figures_of_its_run():
+    summary = json.loads((ROOT / "reports/example/drill/summary.json").read_bytes())
+    (outage,), application = summary["outages"], summary["application"]
+    (stock,) = (kind for kind in application["kinds"] if kind["name"] == "GET /stock")
+    bounds = "downtime_at_least_s", "downtime_at_most_s"
+    times_s = [outage[name] for name in ("start_s", "end_s", "downtime_s")]
+    times_s += [result[name] for result in (stock, application) for name in bounds]
+    example = REFERENCE.read_text("utf-8").partition("## Requirements")[0]
+    assert re.findall(r"\d+\.\d\d", example) == [f"{time_s:.2f}" for time_s in times_s]
+    assert f"{summary['acknowledged']:,} acknowledged" in example
 
 
 @pytest.mark.parametrize("name", ADVICE)
@@ -109,10 +122,19 @@ def test_growth_is_stated_for_each_engine():
         assert size == decimal(round(parse()["rate_per_s"] * 3_600 * per_write), precision=0), name
 
 
+def first_of_free_ports(count):
+    """The followers take the ports after the leader's."""
+    while True:
+        (first,) = free_ports(1)
+        with suppress(OSError):
+            for port in range(first, first + count):
+                socket.create_server((HOST, port)).close()
+            return first
+
+
 def test_drill_without_a_database_works_as_shown(tmp_path, require_program):
     block = PAGE.read_text("utf-8").partition("### Without a database")[2].split("```")[1]
-    (port,) = free_ports(1)
-    script = re.sub(r"(?m)^\$ ", "", block).replace("8100", str(port))
+    script = re.sub(r"(?m)^\$ ", "", block).replace("8100", str(first_of_free_ports(3)))
     script = script.replace("quorumeter drill", "quorumeter drill --yes --settle 1")
     tool = Tool(tmp_path)
     environment = tool.environment

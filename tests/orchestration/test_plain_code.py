@@ -56,6 +56,7 @@ def test_compressed_expression_is_found(source):
     assert compressed_lines(source) == [1]
 
 
+@pytest.mark.extended  # it takes seconds
 def test_nothing_is_multiplied_by_a_condition_and_no_conditional_expression_is_nested():
     paths = [ROOT / "noxfile.py"]
     for folder in ("docs", "kv_app", "locustfiles", "orchestration", "tests"):

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.text import count, decimals_apart, estimated, exact, fixed, ms, series
+from orchestration.text import count, decimals_apart, estimated, exact, fixed, ms, series, share
 
 
 def number_in(text):
@@ -59,3 +59,18 @@ def test_plurals():
 
 def test_series():
     assert [series("abc"[:length]) for length in range(4)] == ["", "a", "a and b", "a, b and c"]
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (0, "0.00%"),
+        (1e-5, "0.01%"),
+        (0.26, "26%"),
+        (0.996, "99.6%"),
+        (0.99999, "99.9%"),
+        (1, "100%"),
+    ],
+)
+def test_only_none_and_all_are_shown_as_such(value, text):
+    assert share(value) == text

@@ -1,6 +1,5 @@
 """The workflows for GitHub Actions: this repository's own, and the example for users."""
 
-import json
 import re
 import subprocess
 
@@ -15,10 +14,14 @@ WORKFLOW = ROOT / "docs" / "examples" / "drill-workflow.yaml"
 OWN_WORKFLOW = ROOT / ".github" / "workflows" / "ci.yaml"
 # Earlier versions run on Node 20, which GitHub has deprecated.
 OLDEST_ACTIONS = {"checkout": 5, "setup-python": 6, "upload-artifact": 6}
+# These are the newest versions that the workflow was written for.
+OLDEST_ACTIONS |= {"upload-pages-artifact": 4, "deploy-pages": 4}
 
 
 @pytest.mark.parametrize(
-    "path", [*WORKFLOW.parent.glob("*-workflow.yaml"), OWN_WORKFLOW], ids=lambda path: path.stem
+    "path",
+    [*WORKFLOW.parent.glob("*-workflow.yaml"), *OWN_WORKFLOW.parent.iterdir()],
+    ids=lambda path: path.stem,
 )
 def test_workflow_is_valid_and_uses_current_actions(require_program, path):
     subprocess.run([require_program("actionlint"), path], check=True)
@@ -41,8 +44,9 @@ def commands_of(job):
 
 
 def test_own_workflow_runs_only_nox_sessions_and_documented_commands():
-    sessions = json.loads(subprocess.check_output(["nox", "--list", "--json"], cwd=ROOT))
-    nox_commands = {f"pipx run nox -s {session['name']}" for session in sessions}
+    # With --json, nox lists only the default sessions.
+    listing = subprocess.check_output(["nox", "--list"], cwd=ROOT, text=True)
+    nox_commands = {f"pipx run nox -s {name}" for name in re.findall(r"(?m)^[*-] (\w+)", listing)}
     jobs = yaml.safe_load(OWN_WORKFLOW.read_bytes())["jobs"].values()
     commands = {command for job in jobs for command in commands_of(job)}
     assert "pipx run nox -s platform" in commands

@@ -54,3 +54,26 @@ def test_worker_that_exits_is_named_with_its_queue(tmp_path):
     crash = rehearsal.faults["crash"]
     assert crash["outcome"] == "exited"
     assert ["mortal-worker" in command for command in crash["exited_processes"]] == [True]
+
+
+def test_failed_search_keeps_the_rest_of_its_fault(tmp_path):
+    unreadable = "UPDATE pg_class SET relfilenode = 1 WHERE relname = 'jobs';"
+    rehearsal = Rehearsal(tmp_path, "careful", "--faults=crash", schema=SCHEMA + unreadable)
+    assert "pg_dump failed" in rehearsal.run(exit_code=2)
+    crash = rehearsal.faults["crash"]
+    assert (crash["outcome"], crash["writes"][0]["obstacle"]) == ("inconclusive", "not-searched")
+    assert crash["downtime_s"] > 4
+
+
+@pytest.mark.parametrize(
+    ("engine", "settings", "downtime_s"),
+    [("mysql", [], 9), ("mariadb", ["--set=rpl_semi_sync_master_timeout=5000"], 5)],
+)
+def test_commits_wait_for_the_whole_fault_unless_a_fallback_is_set(
+    engine, settings, downtime_s, require_server, tmp_path
+):
+    require_server(engine)
+    options = (f"--engine={engine}", "--faults=no-quorum", "--fault-duration=9s", *settings)
+    rehearsal = Rehearsal(tmp_path, "naive", *options)
+    rehearsal.run(exit_code=0)
+    assert rehearsal.faults["no-quorum"]["downtime_s"] == pytest.approx(downtime_s, abs=1.5)

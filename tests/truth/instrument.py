@@ -11,7 +11,6 @@ from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import ClusterInfo
 from orchestration.findings.validity import refusal
-from orchestration.runs.records import MachineUse, TrialRow
 from orchestration.system.cores import Cores
 from orchestration.trials.locust import LoadgenError, load_plan, make_runner
 from orchestration.trials.machine import MachineWatch
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
 
     from orchestration.load.contract.plan import LoadPlan
     from orchestration.load.contract.results import TrialResult
+    from orchestration.runs.records import MachineUse, TrialRow
     from tests.truth.conditions import Condition
     from tests.truth.store import Store
 
@@ -71,8 +71,7 @@ def measure(condition: Condition, store: Store, folder: Path) -> tuple[TrialResu
 def row_of(condition: Condition, result: TrialResult, machine: MachineUse) -> TrialRow:
     """Returns a result with its audit, as a run stores it."""
     scenario, trial, observed = scenario_of(condition), trial_of(condition), _observed(machine)
-    row = trial_row(scenario, trial, result, ClusterInfo("memory"), observed, "")
-    return msgspec.convert(row, TrialRow)
+    return trial_row(scenario, trial, result, ClusterInfo("memory"), observed, "")
 
 
 def _observed(machine: MachineUse) -> Observations:

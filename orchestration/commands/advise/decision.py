@@ -4,8 +4,10 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import NamedTuple
 
-from orchestration.commands.advise.cost import is_cost_known
+from msgspec.structs import replace
+
 from orchestration.commands.advise.evidence import Ending
+from orchestration.commands.advise.facts import facts_of
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
 from orchestration.engines.interface.runbook import replication_of, runbook_of
@@ -48,7 +50,7 @@ def decide(advice: Advice) -> Decision:
     doubts = {doubt for option in options for doubt in _doubts(option, advice)}
     # Requirements say what the user needs to know. Without them, that includes what k costs.
     has_gaps = bool(doubts & {Status.COST_UNKNOWN, Status.NOT_RESUMED})
-    has_gaps |= any(option.has_lost_after_failover for option in options)
+    has_gaps |= any(facts_of(option, advice).has_lost_after_failover for option in options)
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
@@ -58,6 +60,7 @@ def decide(advice: Advice) -> Decision:
 
 
 def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
+    facts = facts_of(option, advice)
     cluster = advice.existing.get(option.engine)
     drilled = cluster.observations if cluster else []
     # What happened at an unknown k may have happened at this one.
@@ -66,17 +69,14 @@ def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
         yield Status.CAN_LOSE_DATA
     if any(observation.ending is Ending.UNFINISHED for observation in relevant):
         yield Status.NOT_RESUMED
-    has_lost = option.has_lost_after_failover or any(
-        observation.is_loss for observation in relevant
-    )
-    if has_lost or option.engine in advice.skipped_losses:
+    has_lost = any(observation.is_loss for observation in relevant)
+    if has_lost or facts.has_lost_after_failover or facts.has_skipped_loss:
         yield Status.UNEXPLAINED_LOSS
-    has_failed_locally = any(fault.has_failed for fault in advice.rehearsed.get(option.engine, ()))
-    if has_failed_locally or (cluster and not all(drill.is_recovered for drill in cluster.drills)):
+    if not facts.is_recovered:
         yield Status.NOT_RECOVERED
-    if not is_cost_known(option, advice):
+    if not facts.is_cost_known:
         yield Status.COST_UNKNOWN
-    if any(drill.lowers_k for drill in option.drills):
+    if facts.is_lowered_by_failover:
         yield Status.UNPROTECTED_AFTERWARD
     if not option.is_tested:
         yield Status.UNTESTED
@@ -93,11 +93,11 @@ def _recommendation(option: Option, advice: Advice) -> str:
     policy = policy_of(option, advice)
     title = runbook_of(policy).title or f"Use {replication_of(policy)}"
     where = f" on {option.engine}" if advice.has_several_engines else ""
+    # The user's rate is tested only on an engine that has a search.
+    advice = replace(advice, options=advice.options_of(option.engine))
     if _can_lose_data(option):
         safe = [
-            other.k
-            for other in advice.options_of(option.engine)
-            if other.answer == MET and not _can_lose_data(other)
+            other.k for other in advice.options if other.answer == MET and not _can_lose_data(other)
         ]
         alternative = "No k is known to do so without data loss."
         if safe:
@@ -107,7 +107,7 @@ def _recommendation(option: Option, advice: Advice) -> str:
     text = f"{title} (k={option.k}){where}."
     if advice.conditions.requirements or advice.rate_needed:
         text += f" It {_needs(advice)}."
-    if option.has_lost_after_failover:
+    if facts_of(option, advice).has_lost_after_failover:
         text += " In a drill, it ended at a failover, and the next failover lost data."
     if Status.NOT_RESUMED in _doubts(option, advice):
         text += " First find out why writes did not resume in a drill."

@@ -16,8 +16,9 @@ from orchestration.commands.advise.evidence import (
     of_quantity,
 )
 from orchestration.commands.advise.existing import quorum_in_words
-from orchestration.commands.advise.requirements import figure_in_words
+from orchestration.commands.advise.reasons import delay_in_words, figure_in_words
 from orchestration.commands.advise.summary import ExistingCluster
+from orchestration.commands.drill import sentences
 from orchestration.report.document import Table, words
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
@@ -104,6 +105,19 @@ def downtimes(cluster: ExistingCluster, k: int | None) -> Iterator[str]:
             if application := of_quantity(group, APP_DOWNTIME):
                 text += f", and the application for {_duration(application)}"
             yield f"{text}."
+
+
+def delays(cluster: ExistingCluster, engine: str) -> Iterator[str]:
+    """Yield the longest delay of each kind and address. Only the newest address goes unnamed."""
+    by_length = sorted(cluster.delays, key=lambda delay: (delay.least, delay.most or 0.0))
+    longest = {(delay.subject, delay.quantity): delay for delay in by_length}
+    for (url, _), delay in longest.items():
+        where = "" if url == cluster.url else f" at the earlier address {code(url)}"
+        yield f"{delay_in_words(delay)}{where}."
+    if longest:
+        yield "That does not depend on k."
+    if causes := {cause for url, cause in longest if url == cluster.url}:
+        yield sentences.delay_remedy(causes, engine)
 
 
 def longest_downtime(outages: Sequence[Observation]) -> str:

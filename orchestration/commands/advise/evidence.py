@@ -24,8 +24,11 @@ DOWNTIME: Final = "downtime"
 APP_DOWNTIME: Final = "app_downtime"
 OUTAGE: Final = "outage"
 """The longer of `DOWNTIME` and `APP_DOWNTIME`. It is a figure, but never an observation."""
+DOWNTIMES: Final = (OUTAGE, DOWNTIME, APP_DOWNTIME)
 PAUSE: Final = "pause"
 """How long writes stopped in a fault that was not meant to replace the leader."""
+DELAYS: Final = ("logins", "open_connections")
+"""For how long such clients of an address failed, including the outage. No k changes that."""
 LOST: Final = "lost"
 LOST_SPAN: Final = "rpo"
 LOSS_EVENTS: Final = "loss_events/yr"
@@ -52,13 +55,18 @@ class Ending(StrEnum):
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
-    """Times are in ms.
+    """What one run showed about one quantity.
 
     Attributes:
         k: the write quorum. Unless ``is_k_known``, it is the last one that the run had read.
-        most: None if the run has only a lower bound.
-        subject: the request of a latency, or the trigger of a drill.
-        failovers: of lost writes, how many failovers were checked. ``losing`` of them lost data.
+        least: the lower bound. Times are in ms.
+        most: the upper bound, or None if the run has only a lower one.
+        is_conclusive, is_k_known: the observation supports k only if both are true.
+        subject: the request of a latency, the trigger of a drill, the fault, or the address of a
+            delay.
+        ending: how a downtime ended.
+        failovers, losing: for lost writes, how many failovers were checked, and how many of them
+            lost data.
     """
 
     run: str
@@ -96,6 +104,10 @@ class Figure(NamedTuple):
     @property
     def source(self) -> Source:
         return self.observations[0].source
+
+    @property
+    def endings(self) -> set[Ending]:
+        return {observation.ending for observation in self.observations if observation.ending}
 
 
 def of_quantity(observations: Iterable[Observation], *quantities: str) -> list[Observation]:

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from orchestration import shell
 from orchestration.commands.advise import observing
 from orchestration.commands.advise.selection import Subject
@@ -47,6 +49,7 @@ def existing_cluster(subject: Subject) -> ExistingCluster | None:
         observations=[
             observation for drill in subject.drills for observation in observing.of_drill(drill)
         ],
+        delays=[delay for drill in subject.drills for delay in observing.of_delays(drill)],
     )
 
 
@@ -63,6 +66,7 @@ def outcomes_at(k: int, drills: Sequence[Drill]) -> Iterator[DrillOutcome]:
 
 def _outcome(drill: Drill, summary: DrillSummary, k: int | None) -> DrillOutcome:
     outages = summary.outages
+    quorums = {outage.k for outage in outages}
     if summary.expect == "no-failover":
         outages = [outage for outage in outages if outage.new_server]
     return DrillOutcome(
@@ -79,10 +83,7 @@ def _outcome(drill: Drill, summary: DrillSummary, k: int | None) -> DrillOutcome
         trigger=drill.manifest.plan.trigger,
         client_setting=summary.client_setting,
         lost_at_lower_k=drill.lost_after_leaving(k),
-        lowers_k=any(
-            outage.k and outage.k_after is not None and outage.k_after < outage.k
-            for outage in summary.outages
-        ),
+        lowers_k=any(earlier in quorums for _, earlier in protection.lowerings(drill.outages)),
     )
 
 
@@ -140,12 +141,10 @@ def _bad_news(drill: Drill) -> Iterator[str]:
             yield f"{name}: {application_sentences.headline(summary.application, summary)}"
         if drill.doubts:
             yield f"{name} is inconclusive, because {literal(series(drill.doubts))}."
-    yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(summary))
-    if summary.skipped_hosts:
-        yield (
-            "A drill that skips a host gives only a lower bound on the downtime. "
-            "`docs/reference/drills.md` has the URL options that let an application skip it."
-        )
+    others = replace(summary, delays=[], skipped_hosts=[])  # the memo's lines have the delays
+    yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(others))
+    for symptom in summary.skipped_hosts:
+        yield f"{name}: {sentences.skip_warning(symptom)}"
 
 
 def quorum_in_words(k: int | None) -> str:

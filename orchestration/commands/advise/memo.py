@@ -16,11 +16,8 @@ from orchestration.commands.advise.policy import (
     option_with_same_cost,
     policy_of,
 )
-from orchestration.commands.advise.requirements import (
-    figure_in_words,
-    resume_command,
-    tested_figure,
-)
+from orchestration.commands.advise.reasons import figure_in_words, resume_command
+from orchestration.commands.advise.requirements import tested_figure
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.interface.engine import OWN_RULE
@@ -30,7 +27,7 @@ from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, ms, seconds_span, series
+from orchestration.text import count, ms, seconds, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -53,6 +50,7 @@ def results(advice: Advice) -> Iterator[Result]:
                 "Now": [last_seen_setting(engine, cluster)],
                 "Data loss": drills.losses(cluster, None),
                 "Downtime": drills.downtimes(cluster, None),
+                "Connections": drills.delays(cluster, engine),
             }
     for engine, lines in by_engine.items():
         for name, sentences in lines.items():
@@ -71,6 +69,7 @@ def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
         "Cost": _cost(option, advice) if option.k else ["None."],
         "Benefit" if is_benefit else "Data loss": _benefit(option, advice, policy),
         "Downtime": drills.downtimes(cluster, option.k) if cluster else _downtime(option, policy),
+        "Connections": drills.delays(cluster, option.engine) if cluster else [],
         "After a failover": [runbook.after_failover] if option.k else [],
         "New risk": [runbook.too_few, *rehearsed, *_blocking_zones(policy)] if option.k else [],
         "Limits": _limits(option, advice),
@@ -154,13 +153,13 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
 def _downtime(option: Option, policy: Policy) -> Iterator[str]:
     outages = of_quantity(option.observations, DOWNTIME)
     endings = {observation.ending for observation in outages}
-    if medians_s := [
+    if longest_s := [
         observation.least / MS_PER_S
         for observation in outages
         if observation.ending is Ending.FAILOVER
     ]:
         detection = "" if OWN_RULE in policy.engine.promotes else ", plus detection time"
-        yield f"{seconds_span(medians_s)} per failover in local tests{detection}."
+        yield f"Up to {seconds(max(longest_s))} per failover in local tests{detection}."
     if Ending.SPLIT_BRAIN in endings:
         yield "A network partition caused a split brain."
     if Ending.UNFINISHED in endings:

@@ -49,6 +49,7 @@ class NextRuns(NamedTuple):
     quorums: Sequence[int]
     subject: Subject
     request: str
+    ruled_out: frozenset[int] = frozenset()
 
     @property
     def sweep(self) -> Run | None:
@@ -65,11 +66,16 @@ class NextRuns(NamedTuple):
                 return (
                     f"too few faults occurred {counting_condition(is_aimed=run.is_aimed)}; {remedy}"
                 )
-        untested = sorted({k} | ({*self.quorums} - {*tested}))
+        untested = sorted({k} | ({*self.quorums} - {*tested} - self.ruled_out))
         return f"failovers were not tested; {self._run('chaos', untested, self._same_faults())}"
 
     def for_latency(self, latency: Configuration | None, statistic: str = "mean") -> str:
         run = self.sweep
+        if self.subject.estimate:  # it would outrank a local or a synthetic sweep
+            return (
+                "not measured by the estimate; in staging, run `quorumeter sweep --attach`, and "
+                "pass its folder to `advise`"
+            )
         if run is None:
             return "not measured; run `quorumeter sweep`"
         if latency is None:
@@ -114,6 +120,8 @@ class NextRuns(NamedTuple):
         quorums = sorted({*self.quorums, k})
         if (search := self.subject.search) is None:
             custom = self.sweep.manifest.custom if self.sweep else None
+            if custom and custom.kind == "locust":
+                return "`saturate` cannot set the rate of plain Locust users"
             workload = workload_options(custom) if custom else {}
             return self._run("saturate", quorums, {**workload, **start})
         run = search.run

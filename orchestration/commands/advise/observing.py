@@ -1,7 +1,7 @@
 """Turns the results of each kind of run into observations; pure.
 
 Whatever a run doubts becomes a wider interval or an inconclusive observation here, so that no later
-step has to know about it.
+step has to know about it. What is not a quantity is in ``facts.py``.
 """
 
 import math
@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval
 from orchestration.analysis.stats import least_share
+from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
     DOWNTIME,
@@ -104,9 +105,9 @@ def of_chaos(
         if outcome.is_split_brain(fault):
             yield downtime(least=0.0, most=None, ending=Ending.SPLIT_BRAIN)
         elif outage.blocked:
-            yield downtime(least=outage.median_ms, most=None, ending=Ending.UNFINISHED)
+            yield downtime(least=outage.longest_ms, most=None, ending=Ending.UNFINISHED)
         else:
-            yield downtime(least=outage.median_ms, most=outage.median_ms, ending=Ending.FAILOVER)
+            yield downtime(least=outage.longest_ms, most=outage.longest_ms, ending=Ending.FAILOVER)
 
 
 def of_rehearsal(run: RehearsalSummary) -> Iterator[Observation]:
@@ -141,14 +142,32 @@ def of_drill(drill: Drill) -> Iterator[Observation]:
             yield replace(observation, k=k, is_k_known=is_k_known)
 
 
+def of_delays(drill: Drill) -> Iterator[Observation]:
+    for delay in drill.summary.delays:
+        duration_ms = round(MS_PER_S * delay.duration_s)
+        yield Observation(
+            run=drill.summary.run,
+            source=Source.DRILL,
+            k=None,
+            quantity=delay.cause,
+            least=0.0 if delay.is_over else duration_ms,
+            most=duration_ms if delay.is_over else None,
+            is_k_known=False,
+            subject=drill.manifest.plan.url,
+        )
+
+
 def part_of(
     summary: DrillSummary, outages: Sequence[OutageResult], unattributed: int = 0
 ) -> DrillSummary:
     """Return the summary of a drill that had only these outages."""
     failovers = [outage for outage in outages if outage.new_server]
+    # The longest gap can be that of an outage which is left out.
+    is_of_outage = any(outage.downtime_s >= summary.longest_gap_s for outage in summary.outages)
     return replace(
         summary,
         outages=[*outages],
+        longest_gap_s=0.0 if outages and is_of_outage else summary.longest_gap_s,
         lost=unattributed + sum(outage.lost or 0 for outage in outages),
         failovers=len(failovers),
         losing_failovers=sum(bool(outage.lost) for outage in failovers),
@@ -174,10 +193,8 @@ def _of_outages(drill: Drill, part: DrillSummary, *, has_one_k: bool) -> Iterato
     if not part.unattributed and any(outage.lost_span_s for outage in part.outages):
         yield observe(LOST_SPAN, interval_of(LOST_SPAN, part), is_conclusive=has_failover)
     is_failover_test = has_failover or part.expect != "no-failover"
-    longest = max(part.outages, key=lambda outage: outage.downtime_s, default=None)
     for outage in part.outages:
-        # A drill knows only the longest delay of each kind, which bounds its longest downtime.
-        alone = replace(part_of(part, [outage]), delays=part.delays if outage is longest else [])
+        alone = replace(part_of(part, [outage]), delays=[])
         ending = _ending_of(outage)
         interval = interval_of(DOWNTIME, alone)
         if ending is Ending.SPLIT_BRAIN:

@@ -62,7 +62,7 @@ def is_measured_differently(option: Option, advice: Advice) -> bool:
     policy = policy_of(option, advice)
     if not option.k or option.ack in {"", policy.ack}:
         return False
-    if not policy.is_existing or option.ack not in policy.engine.acks:
+    if not policy.is_existing or option.ack not in policy.engine.all_acks:
         return True
     measured = replace(policy, ack=option.ack)
     return runbook_of(measured).configuration != runbook_of(policy).configuration
@@ -116,6 +116,6 @@ def recommended_ack(engine: Engine, measured: str, k: int, followers: int) -> st
     """Return the ack of the runs, or the engine's own default if that is stronger."""
     if engine.needs_majority:
         return "majority" if measured == "majority" or k <= majority_quorum(followers) else "fsync"
-    weakest_first: list[str] = [*engine.acks]
+    weakest_first: list[str] = [*engine.all_acks]
     enough = weakest_first[weakest_first.index(engine.default_ack or weakest_first[0]) :]
     return measured if measured in enough else enough[0]

@@ -156,7 +156,10 @@ def _reasons(advice: Advice) -> list[str]:
             observation.is_loss for observation in option.drilled
         ):
             continue  # the lines on the drills say so, with the figures
-        for why in option.why:
+        unmet = (answer for answer in option.answers if answer != MET)
+        for answer, why in zip(unmet, option.why, strict=False):
+            if answer != option.answer:
+                continue  # no further run can help a k that is ruled out
             engine = f"{option.engine} " if advice.has_several_engines else ""
             quorums.setdefault((engine, why), []).append(option.k)
     return [f"{engine}k={format_quorums(ks)}: {why}." for (engine, why), ks in quorums.items()]

@@ -11,6 +11,7 @@ from orchestration.analysis.links import zones_of_nodes
 from orchestration.commands.advise import existing, observing, rehearsals
 from orchestration.commands.advise.cost import NOISY, main_cost, slowest_request
 from orchestration.commands.advise.evidence import LOSS_EVENTS, figure_of
+from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
 from orchestration.commands.advise.joining import (
     acks_of,
     clusters_of_benchmark,
@@ -22,11 +23,13 @@ from orchestration.commands.advise.joining import (
 )
 from orchestration.commands.advise.next_command import TOO_NOISY, NextRuns, option_to_drill
 from orchestration.commands.advise.policy import k_with_same_cost, policy_of
-from orchestration.commands.advise.requirements import check_requirements, has_only_stale_reads
+from orchestration.commands.advise.reasons import Reasons
+from orchestration.commands.advise.requirements import check_requirements
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.stored import origin_of
 from orchestration.commands.advise.summary import (
     MET,
+    MISSED,
     Advice,
     Conditions,
     Estimated,
@@ -40,7 +43,6 @@ from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, configurations_of
-from orchestration.findings.waiting import doubt_about_wait
 from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import literal
@@ -95,10 +97,18 @@ class _Advisor:
         quorums = self._quorums()
         unchecked = replace(advice, options=[*map(self._option, quorums)])
         next_runs = NextRuns(self._ack, quorums, subject, self._request)
-        doubt = doubt_about_wait(subject.sweep.rows) if subject.sweep else None
-        options = [
-            check_requirements(option, unchecked, next_runs, doubt) for option in unchecked.options
-        ]
+        coverage = coverage_of(subject)
+
+        def checked(runs: NextRuns) -> list[Option]:
+            return [
+                check_requirements(option, unchecked, coverage, Reasons(option, unchecked, runs))
+                for option in unchecked.options
+            ]
+
+        # The answers do not depend on the suggested runs, but those omit each k that is ruled out.
+        ruled_out = frozenset(option.k for option in checked(next_runs) if option.answer == MISSED)
+        next_runs = next_runs._replace(ruled_out=ruled_out)
+        options = checked(next_runs)
         advice.options.extend(options)
         if met := [option.k for option in options if option.answer == MET]:
             advice.chosen[engine] = met[0]
@@ -143,6 +153,12 @@ class _Advisor:
             others.append(estimate)
             advice.warnings.extend(map(literal, [*estimate.notes, *estimate.estimate.warnings]))
         advice.warnings.extend([*_fault_warnings(subject.chaos), *self._mismatches])
+        advice.warnings.extend(
+            f"{literal(run.manifest.run)}: The replicas differed after a trial. Find out why "
+            "before you rely on any k."
+            for run in _benchmarks(subject)
+            if run.has_mismatch
+        )
         others += [drill.manifest for drill in subject.drills]
         commands = [(run.manifest.run, _command_of(run)) for run in _benchmarks(subject)]
         commands += [(run.run, run.command) for run in others]
@@ -160,6 +176,10 @@ class _Advisor:
         subject, advice, engine = self._subject, self._advice, self._subject.engine
         if self._cluster:
             advice.existing[engine] = self._cluster
+            if self._rates and subject.search and not origin_of(subject.search).url:
+                advice.warnings.append(
+                    "The throughput was measured on a local cluster, not on yours."
+                )
         for chaos in subject.chaos:
             advice.fault_settings[engine] = chaos.settings
             if chaos.zones:
@@ -217,6 +237,10 @@ class _Advisor:
         if self._cluster:
             observations += [
                 observation for observation in self._cluster.observations if observation.k == k
+            ]
+            # Another address may have had other timeouts, or no proxy.
+            observations += [
+                delay for delay in self._cluster.delays if delay.subject == self._cluster.url
             ]
         for rehearsal in subject.rehearsals:
             observations += [

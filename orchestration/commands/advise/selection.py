@@ -30,6 +30,7 @@ from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
+from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Relation
 from orchestration.errors import UsageError
 from orchestration.report.markup import literal
@@ -211,6 +212,8 @@ class _Selector:
                 obstacle = _why_elsewhere(self._origins[path], subject.history)
             else:
                 obstacle = _why_other_size(drill, subject.cost)
+            if self._is_named and subject.cost and not origin_of(subject.cost).url:
+                obstacle = obstacle or _why_other_size(drill, subject.cost)
             if self._admits(path, _why_uneventful(drill)) and self._admits(path, obstacle):
                 subject.drills.append(drill)
                 if obstacle:
@@ -283,16 +286,23 @@ class _Selector:
     def _report_skipped_losses(self, subject: Subject) -> None:
         shown = {outcome.k for run in subject.chaos for outcome in run.outcomes if outcome.lost}
         lost = {path: drill.summary.lost for path, drill in self._of(subject, Drill).items()}
+        skipped, where = dict(self._skipped), {}
         for path, run in self._of(subject, ChaosSummary).items():
-            lost[path] = sum(outcome.lost for outcome in run.outcomes if outcome.k not in shown)
-        for path, obstacle in self._skipped.items():
+            hidden = [
+                outcome for outcome in run.outcomes if outcome.lost and outcome.k not in shown
+            ]
+            lost[path] = sum(outcome.lost for outcome in hidden)
+            if hidden and path not in skipped:  # the run is used at other k
+                skipped[path] = Obstacle(Why.SUPERSEDED, "newer runs have tested the same k")
+                where[path] = f" at k={format_quorums(outcome.k for outcome in hidden)}"
+        for path, obstacle in skipped.items():
             if lost.get(path) and obstacle.why is not Why.OTHER_CLUSTER:
                 name = self._origins[path].run
                 subject.skipped_losses.append(name)
                 subject.warnings.append(
-                    f"{literal(name)} lost {count(lost[path], 'acknowledged write')}, but was "
-                    f"skipped, because {literal(obstacle.clause)}. If it applies, pass its folder "
-                    "together with those of the other runs."
+                    f"{literal(name)} lost {count(lost[path], 'acknowledged write')}"
+                    f"{where.get(path, '')}, but was skipped, because {literal(obstacle.clause)}. "
+                    "If it applies, pass its folder together with those of the other runs."
                 )
 
 

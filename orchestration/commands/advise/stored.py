@@ -131,14 +131,16 @@ _READERS: Final[Mapping[str, Callable[[Path], AnyRun]]] = {
 
 
 def read_named(paths: Sequence[Path]) -> dict[Path, AnyRun]:
-    """Return these runs, with the last one first."""
+    """Return these runs, with the last one first. Rehearsals replace each other by their age."""
     runs = {}
     for path in reversed(paths):
         run_type = folder.run_type_name(path)
         if run_type not in _READERS:
             raise UsageError(f"{path} is a {run_type} run. Pass only runs of {series(_READERS)}.")
         runs[path.resolve()] = _READERS[run_type](path)
-    return runs
+    rehearsals = [path for path, run in runs.items() if isinstance(run, RehearsalSummary)]
+    rehearsals.sort(key=lambda path: origin_of(runs[path]).timestamp, reverse=True)
+    return {path: runs[path] for path in (*rehearsals, *runs)}
 
 
 def read_all(root: Path) -> tuple[dict[Path, AnyRun], dict[Path, UsageError]]:

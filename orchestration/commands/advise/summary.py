@@ -5,7 +5,15 @@ from typing import Final, Literal
 
 import msgspec
 
-from orchestration.commands.advise.evidence import LOST, Figure, Observation, Source, figure_of
+from orchestration.analysis.stats import greatest_share
+from orchestration.commands.advise.evidence import (
+    LOST,
+    Figure,
+    Observation,
+    Source,
+    figure_of,
+    of_quantity,
+)
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.rehearsal.summary import Reads
@@ -33,7 +41,12 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):
-    """The maximum throughput at which a write quorum met an SLO, from ``saturation.json``."""
+    """The maximum throughput at which a write quorum met an SLO, from ``saturation.json``.
+
+    Attributes:
+        objective, found, rate, next_rate: as in ``saturation.json``.
+        limited_by: ``machine`` or ``generator`` if the rate is only a lower bound.
+    """
 
     objective: str
     found: SearchOutcome
@@ -44,7 +57,15 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
-    """The results of one drill. ``lowers_k`` is true if k was lower after an outage than before."""
+    """The results of one drill.
+
+    Attributes:
+        failovers, losing_failovers, lost, application, doubts, client_setting: as in the drill's
+            summary.
+        downtime_at_most_s: None without a bound.
+        lowers_k: whether k was lower after an outage than before.
+        lost_at_lower_k: the writes that were lost in later outages.
+    """
 
     run: str
     k: int | None
@@ -67,7 +88,11 @@ class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RehearsedFault(msgspec.Struct, frozen=True, kw_only=True):
-    """How the application reacted to one fault of a local cluster."""
+    """How the application reacted to one fault of a local cluster.
+
+    Attributes:
+        app_lost, app_duplicates, reads, reads_stopped_after_s: as in the fault's result.
+    """
 
     run: str
     fault: Fault
@@ -80,7 +105,11 @@ class RehearsedFault(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Estimated(msgspec.Struct, frozen=True):
-    """How long commits would wait at one k, according to ``quorumeter estimate``."""
+    """How long commits would wait at one k, according to ``quorumeter estimate``.
+
+    Attributes:
+        ack, wait_ms, hangs: as in the estimate.
+    """
 
     ack: str
     wait_ms: dict[str, float | None]
@@ -92,8 +121,12 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         is_by_priority: whether the sweep waited for particular followers, not for the fastest.
-        drills: all of its drills, including those with an unknown k, like their ``observations``.
-        url: as in `Policy`, like ``readings`` and ``initial_readings``.
+        drills: all of its drills, including those with an unknown k.
+        url: the last address that was written to: that of its newest drill, or else of its sweep.
+        readings: what it revealed at the start of each run and after each outage, oldest first.
+        initial_readings: those of them from the start of each run.
+        observations: those of all its drills.
+        delays: the drills' observations of ``logins`` or ``open_connections`` at an address.
     """
 
     manager: str
@@ -104,6 +137,7 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
     readings: list[Revealed]
     initial_readings: list[Revealed]
     observations: list[Observation]
+    delays: list[Observation] = []
 
     @property
     def hides_k(self) -> bool:
@@ -115,9 +149,23 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     """One write quorum.
 
     Attributes:
+        latency: the sweep's configuration.
+        added_ms: its added median latency compared with the smallest k (None for that k itself,
+            unless it is 0).
         outcome: its results in a chaos run.
-        protection: the answer to whether it prevents data loss, whatever the user requires.
-        lacks_only_failovers: whether more failovers without loss would make every answer "met".
+        loss_events: the lower and upper bounds on failovers with data loss per year.
+        writes_lost: the median and maximum lost writes per failover that lost data.
+        is_scaled: whether they are scaled to the user's rate.
+        sustained: the maximum throughput.
+        answers: one for each requirement.
+        why: the reasons for those that were not met.
+        folder: the folder of the chaos run.
+        estimated: an estimate. Its median wait is ``added_ms``.
+        drills: each drill, without its outages at other k.
+        observations: the evidence.
+        protection: the answer to whether k prevents data loss, whatever the requirements.
+        lacks_only_failovers: whether further failovers without loss in ``chaos`` would make every
+            answer ``met``.
     """
 
     engine: str
@@ -154,14 +202,18 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         return figure_of(self.drilled, LOST) is not None
 
     @property
-    def has_lost_after_failover(self) -> bool:
-        """Whether a failover ended this k, and a later one then lost writes."""
-        return any(drill.lost_at_lower_k for drill in self.drills)
+    def chaos_losses(self) -> Observation | None:
+        """What a chaos run lost at this k; None unless it had a failover."""
+        for observation in of_quantity(self.observations, LOST):
+            if observation.source is Source.CHAOS and observation.failovers:
+                return observation
+        return None
 
     @property
     def is_loss_bound_tight(self) -> bool:
-        bound = self.outcome.losing_share_at_most if self.outcome else None
-        return bound is not None and bound <= TIGHT_LOSS_BOUND
+        if (losses := self.chaos_losses) is None:
+            return False
+        return greatest_share(losses.losing, losses.failovers) <= TIGHT_LOSS_BOUND
 
     @property
     def ack(self) -> str:
@@ -181,14 +233,41 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OwnWorkload(msgspec.Struct, frozen=True):
-    """A custom workload in words: "the pgbench script tpcb-like", and "transaction"."""
+    """A custom workload in words.
+
+    Attributes:
+        description: for example "the pgbench script tpcb-like".
+        noun: the word for its requests, such as "transaction".
+    """
 
     description: str
     noun: str
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
-    """The results; written as ``advice.json``."""
+    """The results; written as ``advice.json``.
+
+    Attributes:
+        runs, warnings: the runs that were combined, and reasons to doubt the combination.
+        conditions: the user's inputs.
+        options: one per engine and k.
+        chosen: by engine, the smallest k that meets all requirements.
+        zones: by engine, the zone of each node, starting with the leader.
+        settings, fault_settings: by engine, the ``--set`` values of the sweep and of the chaos run.
+        commands: the command lines of the runs and of ``advise``.
+        follower_names, left_out_names: by engine, the replicas that an attached sweep counted and
+            excluded.
+        repeat_commands: by engine and by each other acknowledgment level, the commands that repeat
+            the runs with that level.
+        workloads: by engine, the custom workload if it gave the costs.
+        existing: by engine, the user's own cluster.
+        rehearsed: by engine, the newest result of each rehearsed fault.
+        simulated: the engines whose sweep had simulated link delays.
+        requests: by engine, the request whose latency is shown and tested; empty for all writes.
+        provisional: by engine without a ``chosen`` k, the smallest k that lacks only further
+            failovers in ``chaos``. The memo describes it.
+        skipped_losses: by engine, the skipped runs that lost writes and may be of this cluster.
+    """
 
     schema: int = 1
     runs: list[str]

@@ -69,7 +69,13 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
             "flight, and such faults are not counted. Omit --rate."
         )
     if request.cluster.attach_url is None:
-        return make_plan(request, fresh_seed=fresh_seed)
+        plan = make_plan(request, fresh_seed=fresh_seed)
+        if not plan.leader_faults and (request.further or request.lagging or request.is_aimed):
+            print_problem(
+                "--follower-failures, --lagging and --after-ack have no effect here, because none "
+                "of these faults causes a failover."
+            )
+        return plan
     report_leftover(leftover_of(request.cluster.to_spec(), ClusterContext()))
     with _inspected(request.cluster.to_spec()) as cluster:
         membership = _membership(cluster)
@@ -151,7 +157,9 @@ def dry_run(plan: ChaosPlan, *, is_json: bool, pilot: Pilot | None = None) -> in
         print_json(to_json(values).decode())
         return 0
     engine = plan.engine
-    faults = ", ".join(dict.fromkeys(fault_name(fault, engine) for fault in plan.faults))
+    faults = ", ".join(
+        dict.fromkeys(fault_name(fault, engine) for fault in plan.faults[: plan.kills])
+    )
     moment = "just after an acknowledgment" if plan.is_aimed else "at a random moment"
     lines = [
         f"Cluster: {describe_cluster(plan)}.",
@@ -247,7 +255,7 @@ def run_plan(run: ActiveRun, plan: ChaosPlan, guard: SignalGuard, *, is_quiet: b
     progress = make_progress(make_console(stderr=True), is_quiet=is_quiet)
 
     def inject_all() -> None:
-        first_part = len([*run.folder.node_logs.glob("k*-*")])
+        first_part = _next_part(run.folder)
         progress.say(_duration(plan))
         with (
             processes.no_child_left(),
@@ -258,6 +266,13 @@ def run_plan(run: ActiveRun, plan: ChaosPlan, guard: SignalGuard, *, is_quiet: b
                 _run_on_cluster(cluster_run, plan.planned_faults(k, part, kills), run, progress)
 
     return run.execute(inject_all, held=guard.held)
+
+
+def _next_part(folder: RunFolder) -> int:
+    """Return a number above those of all clusters so far, whose logs may have been deleted."""
+    logged = (path.name.rpartition("-")[2] for path in folder.node_logs.glob("k*-*"))
+    recorded = (part.part for part in read(folder.path).parts)
+    return max([-1, *recorded, *map(int, filter(str.isdecimal, logged))]) + 1
 
 
 def _pilot_of(run: ActiveRun) -> Pilot | None:

@@ -22,6 +22,8 @@ def suggest(plan: ChaosPlan, command: Sequence[str]) -> Suggestion:
     if words and shell.value_of(words, "--rate") and 2 * plan.rate_per_s <= RATE_PER_S:
         advice = "Repeat the test at the default rate, which keeps more writes in flight"
         return repeat(advice, words, {"--rate": None})
+    if not plan.leader_faults:  # --after-ack would have no effect
+        return Suggestion("Repeat the test with a higher --rate.")
     advice = (
         "Repeat the test with each fault just after an acknowledgment. That measures the worst "
         "moment instead of a random one"

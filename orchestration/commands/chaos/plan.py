@@ -280,6 +280,8 @@ def _plan_for(
         rate_per_s=request.rate_per_s or RATE_PER_S,
         seed=fresh_seed if request.seed is None else request.seed,
     )
+    if not plan.leader_faults:
+        plan = replace(plan, further=0, lagging=0, is_aimed=False)
     _check_survivors(plan, engine)
     return plan
 

@@ -68,7 +68,7 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
         name=summary.run,
         sentence=results.headline(summary.outcomes, plan),
         judgements=[_judgement(plan, summary)],
-        results=[*_results(plan, summary)],
+        results=[*_results(run, summary)],
         chart=Chart(
             name="outage",
             shows="Acknowledged writes per second around each fault",
@@ -112,9 +112,11 @@ def _judgement(plan: ChaosPlan, summary: ChaosSummary) -> Judgement:
     return Judgement("Verdict", text, tone)
 
 
-def _results(plan: ChaosPlan, summary: ChaosSummary) -> Iterator[Result]:
-    engine = plan.engine
-    faults = series(dict.fromkeys(fault_name(fault, engine) for fault in plan.faults))
+def _results(run: ChaosRun, summary: ChaosSummary) -> Iterator[Result]:
+    plan, engine = run.manifest.plan, run.manifest.plan.engine
+    injected = {round_.fault for round_ in run.rounds}
+    shown = [fault for fault in plan.faults if fault in injected] or plan.faults
+    faults = series(dict.fromkeys(fault_name(fault, engine) for fault in shown))
     if plan.further:
         faults += f", each with a crash of {count(plan.further, engine.follower_noun)}"
     yield Result("Faults", faults)
@@ -324,7 +326,8 @@ def _faults_table(run: ChaosRun) -> Table:
             ),
         ],
         caption="A fault counts if it lost data, or if it was completed and occurred "
-        f"{results.counting_condition(is_aimed=run.manifest.plan.is_aimed)}.",
+        f"{results.counting_condition(is_aimed=run.manifest.plan.is_aimed)}. The main table also "
+        "counts the writes that only the final check read.",
     )
 
 
@@ -433,22 +436,29 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
             "followers": str(summary.followers),
             "rule": summary.rule,
         },
-        cases=[
-            junit.Case(
-                "quorums",
-                f"k={outcome.k} keeps acknowledged writes",
-                fault=_FAULTS.get(outcome.verdict),
-                kind=outcome.verdict,
-                details="; ".join(outcome.why),
-                text=results.losses_in_words(outcome),
-            )
-            for outcome in summary.outcomes
-        ],
+        cases=[_case(k, summary) for k in run.manifest.plan.quorums],
         sentence=summary.sentence,
         settings=_settings(run.manifest.plan),
         usual=_usual_settings(summary.engine),
     )
     return {"summary.json": to_json(summary), "junit.xml": junit.render(suite)}
+
+
+def _case(k: int, summary: ChaosSummary) -> junit.Case:
+    name = f"k={k} keeps acknowledged writes"
+    outcome = next((outcome for outcome in summary.outcomes if outcome.k == k), None)
+    if outcome is None:
+        fault: Fault = "skipped" if summary.status == "interrupted" else "error"
+        why = "the run ended before this k was tested"
+        return junit.Case("quorums", name, fault=fault, kind="unknown", details=why)
+    return junit.Case(
+        "quorums",
+        name,
+        fault=_FAULTS.get(outcome.verdict),
+        kind=outcome.verdict,
+        details="; ".join(outcome.why),
+        text=results.losses_in_words(outcome),
+    )
 
 
 def _settings(plan: ChaosPlan) -> dict[str, Any]:

@@ -57,7 +57,28 @@ STEP_S = 0.1
 
 
 class Round(msgspec.Struct, kw_only=True):
-    """One fault and its effects. Times are in ns on the clock of the history."""
+    """One fault and its effects. Times are in ns on the clock of the history.
+
+    Attributes:
+        part: the cluster's number.
+        fault, node: the type of fault, and the node that failed.
+        began_ns, led_ns, whole_ns: when the fault began, when another node was promoted, and when
+            all nodes followed it.
+        checked: the number of acknowledged writes that were checked.
+        lost: the keys of those that were missing.
+        survived, vanished: writes without a response that were applied, and that were not.
+        in_flight, recent: writes in flight at the fault, and writes acknowledged in the second
+            before it.
+        outage_ms: the longest time without an acknowledged write.
+        aim_ms: with ``--after-ack``, the time from the last acknowledgment to the fault.
+        is_refused: whether the promotion had to be forced.
+        is_blocked: whether writes did not resume until the failed nodes were restored; None in
+            older runs.
+        writes_per_s: the write rate since the previous fault.
+        lost_late: lost writes that the old leader acknowledged after the promotion.
+        is_interrupted: whether the run stopped during this fault. Its lost writes count, but its
+            times do not.
+    """
 
     k: int
     part: int
@@ -74,15 +95,11 @@ class Round(msgspec.Struct, kw_only=True):
     recent: int = 0
     outage_ms: float = 0.0
     aim_ms: float | None = None
-    """With ``--after-ack``, the time from the last acknowledgment to the fault."""
     is_refused: bool = False
     is_blocked: bool | None = None
-    """Whether writes did not resume until the failed nodes were restored; None in older runs."""
     writes_per_s: float | None = None
     lost_late: int = 0
-    """Of the lost writes, those that the old leader acknowledged after the promotion."""
     is_interrupted: bool = False
-    """Whether the run stopped during this fault. Its losses count, but its times mean nothing."""
 
     @property
     def could_lose_write(self) -> bool:
@@ -100,7 +117,9 @@ class Round(msgspec.Struct, kw_only=True):
 class Contradiction(msgspec.Struct, kw_only=True):
     """A lost write or another contradiction, in words and as operations.
 
-    ``witness`` has the operations that contradict each other, ``operations`` also those near them.
+    Attributes:
+        witness, operations: the operations that contradict each other, and the same with those near
+            them.
     """
 
     sentence: str
@@ -109,7 +128,24 @@ class Contradiction(msgspec.Struct, kw_only=True):
 
 
 class Part(msgspec.Struct, kw_only=True):
-    """One cluster, from its start to its last check."""
+    """One cluster, from its start to its last check.
+
+    Attributes:
+        part: the cluster's number.
+        history: the file that contains the client operations.
+        operations: their number.
+        acknowledged: the acknowledged writes that were checked.
+        lost_unseen: the keys of writes that only the final check found missing.
+        model, verdict, reason, witness, reads, stale: the result of ``quorumeter check`` on the
+            history.
+        replicas: the result of the final replica check.
+        unknown: writes without a response that could not be checked.
+        timeline: acknowledged writes per second in steps of 0.1 s, starting 1 s before each type of
+            fault.
+        contradiction: the operations shown in the chart of a violation.
+        data: after a violation, the folder with the nodes' data.
+        response_ms: the ``p50``, ``p95`` and ``p99`` latency of the writes in ``timeline``.
+    """
 
     part: int
     k: int
@@ -133,7 +169,14 @@ class Part(msgspec.Struct, kw_only=True):
 
 
 class ChaosManifest(RunHeader, kw_only=True):
-    """``manifest.json`` of a chaos run."""
+    """``manifest.json`` of a chaos run.
+
+    Attributes:
+        ack: as in ``summary.json``.
+        forecast_ms: for ``chaos --faults zone``, by k: the mean time for which an acknowledged
+            write exists only in the leader's zone.
+        pilot: None or absent without a pilot.
+    """
 
     plan: ChaosPlan
     ack: str = ""
@@ -219,14 +262,27 @@ def _reworded(part: Part) -> Part:
         reason = rechecked.sentence
     drawn = part.contradiction
     if drawn is not None:
-        # The chart shows the same violation, or else a lost write.
-        text = reason if drawn.witness == witness else lost_write(*drawn.witness).sentence
+        # The chart shows the same violation, or else a lost write and its read. A single
+        # operation may be a final read, which differs because `part.witness` loses that mark.
+        is_same = drawn.witness == witness or len(drawn.witness) == 1
+        text = reason if is_same else lost_write(*drawn.witness).sentence
         drawn = replace(drawn, sentence=text)
     return replace(part, reason=reason, contradiction=drawn)
 
 
 def append(path: Path, record: Round | Part) -> None:
-    with path.open("ab") as file:
+    with path.open("a+b") as file:
+        # Readers skip a truncated line only while it is the last one.
+        file.seek(max(file.tell() - 1, 0))
+        if file.read() not in {b"", b"\n"}:
+            file.seek(0)
+            *_, last = file
+            try:
+                msgspec.json.decode(last)
+            except (msgspec.MsgspecError, ValueError):
+                file.truncate(file.tell() - len(last))
+            else:
+                file.write(b"\n")
         file.write(msgspec.json.encode(record) + b"\n")
 
 
@@ -242,8 +298,11 @@ SPLIT_BRAIN_FAULTS = ("isolate", "long-isolate")
 class Outage(msgspec.Struct, frozen=True, kw_only=True):
     """The write downtime after one type of fault.
 
-    ``blocked`` counts the faults after which writes did not resume until the run restored the
-    failed nodes. If there are any, the times show only how soon it did that.
+    Attributes:
+        median_ms, longest_ms: the write downtime.
+        cycle_s: the time until all nodes followed the new leader.
+        blocked: the faults after which writes did not resume until the run restored the failed
+            nodes. If there are any, the times show only how soon it did that.
     """
 
     faults: int
@@ -254,6 +313,32 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The outcome at one k.
+
+    Attributes:
+        why: the reasons for the verdict.
+        faults, idle: failovers with writes in flight, and without.
+        losing: failovers with data loss.
+        losing_share_at_most: the 95% upper bound on their probability.
+        acknowledged, lost: the acknowledged writes that were checked, and those that were missing.
+        writes_per_s: acknowledged writes per second.
+        lost_in_a_fault: the lost writes in each failover that lost any.
+        outages: the write downtime, by type of fault.
+        survived, vanished, unknown: writes without a response that were applied, were not applied,
+            or could not be checked.
+        model, history: the consistency model of reads, and the verdict on it.
+        reads: the number of reads.
+        stale: the reads that missed a newer write.
+        followers_may_fail: the number of followers that can fail without blocking writes.
+        further_losses, losses_without_force: the number of followers that can fail together with
+            the leader without data loss, and without a forced promotion.
+        lost_by_fault: like ``lost_in_a_fault``, by type of fault.
+        refused, forced: forced promotions: after all faults, and after those counted in ``faults``.
+        forecast: the predicted number of lost writes per zone failure.
+        lost_late: lost writes that the old leader acknowledged after another node had been
+            promoted.
+    """
+
     k: int
     verdict: str
     why: list[str]
@@ -319,7 +404,26 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """The results of a run; written as ``summary.json``."""
+    """The results of a run; written as ``summary.json``.
+
+    Attributes:
+        run, sentence, verdict, status, engine, ack, followers, seed: as in a sweep's
+            ``summary.json``.
+        version: the engine's version.
+        rule: the value of ``--rule``.
+        is_aimed: the value of ``--after-ack``.
+        delay_ms: the range of the link delays.
+        most_taken, follower_failures: the largest number of followers that failed together with the
+            leader, and the value of ``--follower-failures``.
+        is_loss_expected: whether the verdict is ``violated`` only because of data loss at a k that
+            gives no guarantee against these faults, while at least one other k is ``valid``.
+        settings: the values of ``--set``.
+        zones: the zone of each node, if zones were named.
+        outcomes: one per k.
+        command: the command line.
+        advice: what to do if too few faults counted.
+        next_command: the command for that.
+    """
 
     schema: int = SCHEMA
     run: str
@@ -384,7 +488,8 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         seed=plan.seed,
         most_taken=plan.most_taken,
         follower_failures=plan.further,
-        is_loss_expected=_is_loss_expected(outcomes, plan),
+        is_loss_expected=_is_loss_expected(outcomes, plan)
+        and all(part.replicas != "mismatch" for part in run.parts),
         settings=plan.cluster.assignments,
         zones=zones_of_nodes(plan.cluster.link_per_follower),
         cluster=plan.cluster,
@@ -497,6 +602,8 @@ def _doubts(rounds: Sequence[Round], counted: Sequence[Round], parts: Sequence[P
             f"{how_many} of {count(len(rounds), 'fault')} occurred "
             f"{counting_condition(is_aimed=is_aimed)}"
         )
+    elif _fault_types(counted) == [SILENT_FOLLOWER] != _fault_types(rounds):
+        clauses.append("no fault that caused a failover was counted")
     if any(part.verdict == "unknown" for part in parts):
         clauses.append("the history of client operations could not be checked")
     if any(part.replicas == "error" for part in parts):

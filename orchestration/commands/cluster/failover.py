@@ -41,7 +41,7 @@ def failover(
     is_dry_run: bool,
     is_json: bool,
 ) -> int:
-    """Promote a node and test it with a write; exit code 2 if it did not acknowledge that write."""
+    """Promote a node and test it with a write; exit code 2 if that write or a restart fails."""
     console = make_console(stderr=is_json)
     result = None
     problem = ""
@@ -65,6 +65,7 @@ def failover(
                     result = proposal.execute()
                     _print_result(console, result)
                     problem = "" if result.accepts_writes else result.write_problem
+                    problem = f"{result.restart_problem} {problem}".strip()
     if is_json:
         print_document({**plan.document, "promotion": result.document if result else None})
     if problem:

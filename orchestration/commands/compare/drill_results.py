@@ -28,10 +28,12 @@ RESOLUTION_S: Final = 0.2
 
 
 class Span(msgspec.Struct, frozen=True):
-    """The smallest and the largest value in the outages of a drill.
+    """The values of one metric in a drill.
 
     Attributes:
-        interval: where the true largest value lies, if it was not measured closely.
+        least, most: the smallest and the largest value in the drill's outages.
+        interval: where the true largest value lies: the two ends of an application's downtime if
+            they are over 1 s apart, or None.
     """
 
     least: float
@@ -59,7 +61,12 @@ class Sample(NamedTuple):
 
 
 class Metric(msgspec.Struct, frozen=True):
-    """``observed`` is what the verdict would be without chance and without intervals."""
+    """One metric in two drills.
+
+    Attributes:
+        observed: the verdict without regard to the ``interval`` or the number of outages.
+        is_new_failure: whether only NEW lost writes or did not recover.
+    """
 
     base: Span | None
     new: Span | None
@@ -100,7 +107,12 @@ def compare_metrics(
 def judge(base: Sample | None, new: Sample | None, margin: Margin) -> Metric:
     if base is None or new is None:
         return Metric(base.span if base else None, new.span if new else None, "unknown", "unknown")
+    is_new_failure = new.is_failure and not base.is_failure
     verdict = observed = _observe(base.span, new.span, margin)
+    # The outages from which NEW recovered do not excuse the one from which it did not.
+    worst = msgspec.structs.replace(new.span, least=new.span.most)
+    if is_new_failure and _observe(base.span, worst, margin) == "worse":
+        verdict = observed = "worse"
     if observed in {"worse", "better"}:
         higher, lower = (new, base) if observed == "worse" else (base, new)
         if _chance(higher.by_outage, lower.by_outage, margin) > MAX_CHANCE:
@@ -108,7 +120,7 @@ def judge(base: Sample | None, new: Sample | None, margin: Margin) -> Metric:
     possible = {_observe(*pair, margin) for pair in product(base.span.extremes, new.span.extremes)}
     if observed != "unknown" and possible != {observed}:
         verdict = "unclear"
-    return Metric(base.span, new.span, verdict, observed, new.is_failure and not base.is_failure)
+    return Metric(base.span, new.span, verdict, observed, is_new_failure)
 
 
 def _observe(base: Span, new: Span, margin: Margin) -> Verdict:

@@ -57,6 +57,14 @@ _METHOD: Final = (
 
 
 class DrillComparison(msgspec.Struct, frozen=True, kw_only=True):
+    """What changed between two drills; written as ``comparison.json``.
+
+    Attributes:
+        kind: ``drill``.
+        base, new, sentence, margin_percent, differences: as for two sweeps.
+        metrics: by name: ``lost``, ``downtime_s``, ``app_downtime_s`` and ``app_errors``.
+    """
+
     schema: int = 1
     kind: str = "drill"
     base: str

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import msgspec
 
-from orchestration.analysis.changes import Calibrated, calibrated
+from orchestration.analysis.changes import RUNS_NEEDED, Calibrated, calibrated
 from orchestration.commands.compare.metrics import (
     FIGURES,
     has_metric,
@@ -42,11 +42,22 @@ ByMetric: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
 
 
 class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
+    """The noise that ``calibrate`` measured; written as ``noise_floor.json``.
+
+    Attributes:
+        created_at: in UTC.
+        machine: as in a manifest.
+        seed: the seed from which the seeds of the runs were drawn.
+        runs: the names of the runs in the folder ``calibration``.
+        conditions: the settings of the first run.
+        deviation: the standard deviation by k and metric, on a logarithmic scale: 0.02 is about 2%.
+    """
+
     schema: int = FLOOR_SCHEMA
     created_at: str
     machine: dict[str, Any]
     seed: int
-    runs: list[str]
+    runs: Annotated[list[str], msgspec.Meta(min_length=RUNS_NEEDED)]
     conditions: dict[str, Any]
     deviation: ByMetric
 
@@ -80,7 +91,7 @@ def read_noise_floor(path: Path) -> NoiseFloor:
     """Return the noise floor in a file; `schema` keeps the file's value, even the oldest."""
     try:
         content = read_json(path, NOISE_FLOOR, dict[str, Any])
-        schema = content.get("schema")
+        schema = msgspec.convert(content.get("schema"), int | None)
         if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
             raise UnreadableRunError(
                 f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "

@@ -4,6 +4,7 @@ A failure to recover need not repeat to count. A downtime was measured only once
 difference in it is unclear, as in `drill_results`.
 """
 
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +26,12 @@ RESOLUTION_S: Final = 2.0
 
 
 class FaultComparison(msgspec.Struct, frozen=True, kw_only=True):
+    """One fault in two rehearsals.
+
+    Attributes:
+        base, new: its outcome in each.
+    """
+
     fault: Fault
     base: Outcome
     new: Outcome
@@ -32,6 +39,13 @@ class FaultComparison(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RehearsalComparison(msgspec.Struct, frozen=True, kw_only=True):
+    """What changed between two rehearsals; written as ``comparison.json``.
+
+    Attributes:
+        kind: ``rehearsal``.
+        base, new, sentence, margin_percent, differences: as for two sweeps.
+    """
+
     schema: int = 1
     kind: str = "rehearsal"
     base: str
@@ -112,10 +126,13 @@ def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
 
 
 def _has_incomparable_writes(base: FaultResult, new: FaultResult) -> bool:
-    """Whether only BASE has checked the writes, or only NEW has and found wrong ones."""
-    if base.app_lost is None:
-        return new.has_wrong_writes
-    return new.app_lost is None
+    """Whether only BASE has counted lost or duplicated writes, or only NEW has and found some."""
+    counts = [(base.app_lost, new.app_lost), (base.app_duplicates, new.app_duplicates)]
+    # A sum leaves out the kinds of request that could not be checked.
+    for before, after in product(base.writes, new.writes):
+        if before.request == after.request:
+            counts += [(before.lost, after.lost), (before.duplicates, after.duplicates)]
+    return any(in_new if in_base is None else in_new is None for in_base, in_new in counts)
 
 
 def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:

@@ -54,7 +54,15 @@ BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 
 
 class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
-    """One metric of a configuration in two runs."""
+    """One metric of a configuration in two runs.
+
+    Attributes:
+        base, new: the geometric means over trials, in ms or requests/s.
+        change_percent: ``[low, estimate, high]``.
+        floor_percent: the upper end of the noise floor.
+        floor_source: ``least`` (1%), ``trials``, ``calibrated`` or ``assumed``.
+        reason: why the verdict is ``unknown``.
+    """
 
     base: float | None = None
     new: float | None = None
@@ -75,13 +83,21 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_defaults=True):
-    """A configuration of both runs; `trials` and `statuses` are those of BASE, then of NEW."""
+    """A configuration of both runs.
+
+    Attributes:
+        trials: the number of trials in BASE and in NEW.
+        statuses: the status in BASE and in NEW.
+        figures: by metric: ``mean``, ``p50``, ``p95``, ``p99``, ``p99_over_p50``, ``spread`` and
+            ``achieved_rate``.
+        requests: only for a custom workload: by request name, the latencies in the form of
+            ``figures``.
+    """
 
     trials: tuple[int, int]
     statuses: tuple[TrialStatus, TrialStatus] = msgspec.field(name="stamps")
     figures: dict[str, MetricChange]
     requests: dict[str, dict[str, MetricChange]] = msgspec.field(default_factory=dict)
-    """The latencies of a custom workload, by request name and statistic."""
 
     @property
     def key(self) -> ConfigurationKey:
@@ -103,7 +119,17 @@ class Row(NamedTuple):
 
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True):
-    """What changed from BASE to NEW; written as ``comparison.json``."""
+    """What changed from BASE to NEW; written as ``comparison.json``.
+
+    Attributes:
+        base, new: the names of the two runs.
+        base_label, new_label: the ``--label`` of each run.
+        sentence: the main result.
+        margin_percent: the value of ``--margin``.
+        differences, notes: the conditions that differ between the runs, and further remarks.
+        configurations: the configurations that both runs have.
+        only_in_base, only_in_new: configurations that only one run has.
+    """
 
     schema: int = SCHEMA
     base: str

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from copy import deepcopy
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +20,7 @@ from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
 from orchestration.errors import QuorumeterError, UsageError
+from orchestration.load.contract.passwords import mask_files
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.request_log import (
     ORIGIN_VARIABLE,
@@ -68,7 +70,8 @@ class Application:
         self._outages = outages
         self._recovery: Recovery | None = None
         self._offset = self._lines = self._read_ns = 0
-        self._has_failed = self._is_settled = False
+        self._has_failed = False
+        self.settled_ns: int | None = None  # the end of the log at the last `is_settled`, if it was
         self._ramp_ns = round(plan.users / plan.spawn_rate * NS_PER_S) if plan.spawn_rate else 0
         load = locust.LocustRun(
             scenario="",
@@ -89,7 +92,7 @@ class Application:
 
     def stop(self) -> None:
         self._processes.stop()
-        locust.mask_files(self._folder)
+        mask_files(self._folder)
 
     def check_running(self) -> None:
         """Raise an error if Locust has exited, but only once, so that the drill can finish."""
@@ -141,11 +144,18 @@ class Application:
     def is_settled(self, until_ns: int) -> bool:
         """Whether there is nothing left to wait for. All outages until that time must be known."""
         if until_ns - self._read_ns >= READ_EVERY_NS:
-            self._read_ns, self._is_settled = (
-                until_ns,
-                not self._follow(until_ns).is_worth_waiting(),
-            )
-        return self._has_failed or self._is_settled
+            self._read_ns = until_ns
+            recovery = self._follow(until_ns)
+            self.settled_ns = None if recovery.is_worth_waiting() else self._confirm(recovery)
+        return self._has_failed or self.settled_ns is not None
+
+    def _confirm(self, recovery: Recovery) -> int | None:
+        """Return the end of the log, unless its newest lines show trouble again."""
+        ahead, end_ns = deepcopy(recovery, {id(self._outages): self._outages}), self._read_ns
+        for line in attribute_exceptions(line for line, _ in self._unread_lines()):
+            ahead.add(line)
+            end_ns = line.end_ns
+        return None if ahead.is_worth_waiting() else end_ns
 
     @property
     def is_recovered(self) -> bool:
@@ -175,11 +185,17 @@ class Application:
         return self._recovery
 
     def _new_lines(self, until_ns: int) -> Iterator[Line]:
+        for line, size in self._unread_lines():
+            if line.end_ns > until_ns:
+                return
+            self._offset += size
+            self._lines += 1
+            yield line
+
+    def _unread_lines(self) -> Iterator[tuple[Line, int]]:
         with suppress(FileNotFoundError), self._run.requests_path.open("rb") as file:
             file.seek(self._offset)
             for text in file:
-                if not text.endswith(b"\n") or (line := _decode(text)).end_ns > until_ns:
+                if not text.endswith(b"\n"):
                     return
-                self._offset += len(text)
-                self._lines += 1
-                yield line
+                yield _decode(text), len(text)

@@ -52,6 +52,8 @@ def headline(app: ApplicationResult, summary: DrillSummary) -> str:
 
 
 def _remaining_trouble(app: ApplicationResult, summary: DrillSummary) -> str:
+    if not app.kinds_in("failing", "hanging"):
+        return f"{_names(app.kinds_in('stuck'))} had not recovered when the next round began."
     if not (failing := app.kinds_in("failing")):
         longest = max(app.kinds_in("hanging"), key=lambda kind: kind.slowest_s)
         return f"{code(longest.name)} still hung after {seconds(longest.slowest_s)}."

@@ -10,6 +10,7 @@ import os
 import time
 from collections.abc import Callable, Collection
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -34,6 +35,7 @@ from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.histories.operation import Outcome
+from orchestration.load.contract.passwords import mask_files
 from orchestration.runner.clusters import password_of
 from orchestration.runner.index import url_of_index, write_index
 from orchestration.runner.lifecycle import ActiveRun
@@ -122,9 +124,10 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
     outcomes, tracker, unanswered = _replay(run)
     has_recovered = all(outage.is_over for outage in tracker.outages)
     leader = tracker.server if has_recovered else ""
-    with closing(_open_leader(probe, leader)) as session:
+    current = {leader, *filter(tracker.is_peer, tracker.replaced)} if leader else set()
+    with closing(_open_leader(probe, current)) as session:
         # By the time of a later command, a former leader may have been promoted again.
-        if leader and session.server in tracker.replaced and not is_deferred:
+        if current and session.server in tracker.replaced.keys() - current and not is_deferred:
             detail = f"the address leads to a server that has been replaced ({session.server})"
             raise ProbeError(Symptom.ERROR, detail, is_definite=True)
         check = _settled_check(outcomes, session)
@@ -138,7 +141,7 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
                     )
                 )
     journal.forget_table(probe.table)
-    if leader and check.server != leader:
+    if current and check.server not in current:
         print_problem(
             f"The final check was made on another server ({check.server}) than the drill's last "
             f"writes ({leader}). If both still accept writes, the check applies only to the former."
@@ -172,14 +175,17 @@ def _replay(run: DrillRun) -> tuple[table.Outcomes, OutageTracker, list[Attempt]
     return outcomes, tracker, unanswered
 
 
-def _open_leader(probe: Probe, expected: str) -> Session:
-    """Prefer the expected server, because in a split brain the address may lead to either."""
+def _open_leader(probe: Probe, expected: Collection[str]) -> Session:
+    """Prefer an expected server, because in a split brain the address may lead to either."""
     deadline_s = time.monotonic() + SEARCH_LIMIT_S
     while True:
         session = table.call_with_timeout(open_limit_s(probe), lambda: table.open_leader(probe))
-        if expected in {"", session.server} or time.monotonic() > deadline_s:
+        if not expected or session.server in expected or time.monotonic() > deadline_s:
             return session
         session.close()
+        with suppress(ProbeError):
+            among_hosts = partial(table.open_among_hosts, probe, expected)
+            return table.call_with_timeout(open_limit_s(probe), among_hosts)
         time.sleep(table.POLL_S)
 
 
@@ -201,6 +207,7 @@ def finish_later(probe: Probe, run: DrillRun | None, drop_limit_s: float = OPEN_
     where = f"{probe.place} at {probe.url}"
     print_problem(f"Connecting to {probe.url} to finish an earlier drill.")
     if run is not None and run.manifest.status == "running":
+        mask_files(run.folder / records.APPLICATION_FOLDER)
         ActiveRun.load(run.folder).record(status="interrupted", message="The drill was killed.")
     if run is None or is_checked(run):
         remove(probe, drop_limit_s)

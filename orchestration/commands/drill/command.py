@@ -151,8 +151,10 @@ def _finish_again(run: DrillRun, password_file: Path | None, url: str) -> None:
     is_moved = url != run.manifest.plan.url
     if is_moved and engine_at(url).probe != find(plan.engine).probe:
         raise UsageError(f"This drill ran on {plan.engine}. Pass a URL of the same database.")
+    # The journal may be gone with the machine that ran the drill, as in CI.
+    is_unfinished = run.manifest.status == "running" or bool(run.manifest.cleanup_error)
     with _owning_table(plan):
-        if journal.recorded_table(plan.table) or not cleanup.is_checked(run):
+        if is_unfinished or journal.recorded_table(plan.table) or not cleanup.is_checked(run):
             probe = cleanup.open_probe(plan, password_file)
             try:
                 # The table's name is random, so only this database and its copies have it.

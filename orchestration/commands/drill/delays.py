@@ -8,12 +8,11 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
-from orchestration.commands.drill.outages import MERGE_NS, OutageTracker
+from orchestration.commands.drill.outages import MERGE_NS, MIN_STALL_NS, OutageTracker
 from orchestration.commands.drill.records import NS_PER_S, Attempt
 from orchestration.commands.drill.summary import Delay, DelayCause
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS, STEADY_PROBE_NS
 from orchestration.engines.interface.probe import CONNECT_TIMEOUT_S, Symptom
-from orchestration.histories.operation import Outcome
 
 LOGINS: Final = "logins"
 OPEN_CONNECTIONS: Final = "open_connections"
@@ -24,12 +23,20 @@ TOLERANCE_NS: Final = NS_PER_S // 2
 class Delays:
     def __init__(self) -> None:
         self._spans = defaultdict[DelayCause, list[tuple[int, int]]](list)
+        self._newest_start_ns = 0  # of the acknowledged writes
 
     def add(self, attempt: Attempt) -> None:
+        """Take the next attempt, in the order in which they ended.
+
+        Whatever its outcome, a write has hung if a much later one was acknowledged before it ended.
+        """
+        has_hung = attempt.start_ns + MIN_STALL_NS < self._newest_start_ns
+        if attempt.is_ok:
+            self._newest_start_ns = max(self._newest_start_ns, attempt.start_ns)
         if attempt.node is None:
             # A login that times out says nothing about the logins that began after it.
             self._extend(LOGINS, attempt.start_ns, attempt.start_ns)
-        elif attempt.symptom is Symptom.READ_ONLY or attempt.outcome is Outcome.UNKNOWN:
+        elif attempt.symptom is Symptom.READ_ONLY or has_hung:
             self._extend(OPEN_CONNECTIONS, attempt.start_ns, attempt.end_ns)
 
     def _extend(self, cause: DelayCause, first_ns: int, last_ns: int) -> None:

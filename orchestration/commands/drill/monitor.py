@@ -15,6 +15,7 @@ from rich.text import Text
 
 from orchestration.commands.drill import table
 from orchestration.commands.drill.application import Application
+from orchestration.commands.drill.outages import SHARING_NS, Outage
 from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.reader import Reader
 from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, Prompt, Setting, size
@@ -52,7 +53,7 @@ class Monitor:
         self._check: Future[Check] | None = None
         # The end of the last outage for which a check was started, and for which one succeeded.
         self._checking_ns = self._checked_ns = 0
-        self._retry_ns = 0
+        self._retry_ns = self._split_since_ns = 0
         self._has_said_down = self._is_ending = False
         self._said: set[object] = set()
         self._window_start = 0.0, 0  # a time, and the number of acknowledged writes then
@@ -267,15 +268,25 @@ class Monitor:
         if self._check and self._check.done():
             self._collect(self._check)
         if not outages or is_down or self._is_ending:
+            self._split_since_ns = self.now_ns()
             return
-        if (last := outages[-1]).split_brain_ns:
-            text = f"Split brain: the old server ({last.old_server}) still acknowledges writes."
-            self._say_once(("split brain", len(outages)), text)
+        self._watch_split_brain(last := outages[-1], len(outages))
         is_due = self._tracker.last_ack_ns - max(last.end_ns, self._retry_ns) >= CHECK_AFTER_NS
         # A check that hangs on a former leader is abandoned.
         if is_due and last.end_ns > (self._checking_ns if self._check else self._checked_ns):
             self._announce_outages()
             self._checking_ns, self._check = last.end_ns, table.in_background(self._read_back)
+
+    def _watch_split_brain(self, outage: Outage, number: int) -> None:
+        """Say it only once the old server's writes have had time to reach the new one."""
+        if not outage.split_brain_ns:
+            self._split_since_ns = self.now_ns()
+        elif self.now_ns() - self._split_since_ns > SHARING_NS:
+            text = f"Split brain: the old server ({self._name(outage.old_server)}) still "
+            self._say_once(("split brain", number), f"{text}acknowledges writes.")
+
+    def _name(self, server: str, other: str = "") -> str:
+        return short_name(server, other, self._writers.logins.addresses)
 
     def _watch_rate(self) -> None:
         (start_s, before), now_s = self._window_start, self.now_ns() / NS_PER_S
@@ -296,7 +307,7 @@ class Monitor:
             successor = outage.successor(self._writers.logins.starts)
             server = "the same server"
             if successor:
-                server = f"a new server ({short_name(successor, outage.old_server)})"
+                server = f"a new server ({self._name(successor, outage.old_server)})"
             self._say_once(
                 ("outage", outage.end_ns),
                 f"Outage {number} began at {self._clock_time(outage.start_ns)} and lasted "
@@ -336,7 +347,7 @@ class Monitor:
 
     def _render(self) -> RenderableType:
         server, outages = self._tracker.server, self._writers.outages
-        state = Text(f"Writing to {short_name(server)}" if server else "Connecting", "green")
+        state = Text(f"Writing to {self._name(server)}" if server else "Connecting", "green")
         if self._writers.is_down:
             state = Text(f"Down for {self._silent_s():.1f} s: {self._symptom()}", "bold red")
         state.no_wrap, state.overflow = True, "ellipsis"

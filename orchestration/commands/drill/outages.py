@@ -1,13 +1,14 @@
 """Finds the outages in a stream of writes, for the live view and for the report; pure.
 
 Invariant: one server is the leader at a time, and downtime is a gap between acknowledgments of
-leaders. A former leader that acknowledges beside the current one is in a split brain. It leads
-again only if new connections reach it and the current one falls silent.
+leaders. A former leader that acknowledges beside the current one is in a split brain, unless the
+current one gets those writes. It leads again only if new connections reach it and the current one
+falls silent.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, Start
 from orchestration.engines.interface.probe import Symptom
@@ -17,6 +18,8 @@ MIN_STALL_NS: Final = NS_PER_S
 MIN_GAP_WITH_ERRORS_NS: Final = 250 * NS_PER_MS
 # Gaps that are closer together are one outage, unless each of them ends on another server.
 MERGE_NS: Final = 2 * NS_PER_S
+# How long a write of a former leader may take to reach the current one.
+SHARING_NS: Final = 2 * NS_PER_S
 
 
 @dataclass(slots=True)
@@ -27,6 +30,7 @@ class Outage:
         gaps: for each gap, the times of the acknowledgments before and after it.
         new_server: empty if the same server resumed, or none did.
         split_brain_ns: how long the old server kept acknowledging writes beside the new one.
+        is_shared: whether the new server got a later write of the old one, as in Galera.
     """
 
     gaps: list[tuple[int, int]]
@@ -35,6 +39,7 @@ class Outage:
     switched_ns: int = 0
     split_brain_ns: int = 0
     is_over: bool = True
+    is_shared: bool = False
 
     @property
     def start_ns(self) -> int:
@@ -76,6 +81,18 @@ class _Return:
     last_ack_ns: int = 0
 
 
+class Sought(NamedTuple):
+    """A write of a former leader, and the outage of that server with its split brain until then."""
+
+    number: int
+    acknowledged_ns: int
+    outage: Outage
+    split_brain_ns: int
+
+    def is_overdue(self, at_ns: int) -> bool:
+        return at_ns - self.acknowledged_ns > SHARING_NS
+
+
 @dataclass(slots=True)
 class OutageTracker:
     """Follows which server is the leader, by its acknowledgments.
@@ -85,6 +102,7 @@ class OutageTracker:
     Attributes:
         last_ack_ns: the last acknowledgment of the current server.
         replaced: for each former server, the outage in which it was replaced.
+        sought: the write to look for on the current server; see `Attempt.found`.
     """
 
     interval_ns: int
@@ -92,6 +110,7 @@ class OutageTracker:
     server: str = ""
     last_ack_ns: int = 0
     replaced: dict[str, Outage] = field(default_factory=dict)
+    sought: Sought | None = None
     _last_sent_ns: int = 0  # of the write that was acknowledged at `last_ack_ns`
     _switched_ns: int = 0
     _steady_since_ns: int = 0
@@ -112,6 +131,7 @@ class OutageTracker:
             )
             return
         self.server = self.server or server
+        self._note_sharing(attempt)
         is_new = server != self.server and server not in self.replaced
         if server != self.server and (is_new or self.is_down(at_ns)):
             self._fail_back()
@@ -143,11 +163,17 @@ class OutageTracker:
         """Whether, at that time, a server was a former leader and another one was working."""
         begun = [outage for outage in self.outages if outage.start_ns < at_ns]
         failovers = [outage for outage in begun if 0 < outage.switched_ns <= at_ns]
+        own = [outage for outage in failovers if outage.old_server == server]
         return (
-            any(outage.old_server == server for outage in failovers)
+            bool(own)
+            and not own[-1].is_shared
             and failovers[-1].new_server != server
             and begun[-1].is_over
         )
+
+    def is_peer(self, server: str) -> bool:
+        """Whether a former leader was seen to pass its writes on."""
+        return server in self.replaced and self.replaced[server].is_shared
 
     def finish(self, at_ns: int) -> None:
         if self._return and (self._last_sent_ns < self._return.gap[1] or self.is_down(at_ns)):
@@ -155,11 +181,21 @@ class OutageTracker:
         if self.server and self.is_down(at_ns):
             self._add_gap((self.last_ack_ns, at_ns)).is_over = False
 
+    def _note_sharing(self, write: Attempt) -> None:
+        if (sought := self.sought) and write.found == sought.number:
+            sought.outage.is_shared, sought.outage.split_brain_ns = True, sought.split_brain_ns
+            self.sought = self._return = None
+
     def _add_from_former(self, server: str, write: Attempt) -> None:
         outage, at_ns = self.replaced[server], write.end_ns
+        if outage.is_shared and not self.is_down(at_ns):
+            return
+        if self.sought is None or self.sought.is_overdue(at_ns):
+            self.sought = Sought(write.key, at_ns, outage, outage.split_brain_ns)
         if write.is_fresh and not (self._return and self._return.server == server):
             self._return = _Return(server, (self.last_ack_ns, at_ns), outage.split_brain_ns)
-        outage.split_brain_ns, self._steady_since_ns = at_ns - outage.switched_ns, at_ns
+        if not outage.is_shared:
+            outage.split_brain_ns, self._steady_since_ns = at_ns - outage.switched_ns, at_ns
         if write.is_fresh and self._return:
             self._return.last_ack_ns = at_ns
             if self.is_down(at_ns):
@@ -181,7 +217,8 @@ class OutageTracker:
         outage.new_server = server
         outage.switched_ns = self._switched_ns = gap[1]
         self.replaced.pop(server, None)
-        self.replaced[self.server], self.server, self._return = outage, server, None
+        self.replaced[self.server], self.server = outage, server
+        self.sought = self._return = None
         return outage
 
     def _add_gap(self, gap: tuple[int, int], *, is_switch: bool = False) -> Outage:

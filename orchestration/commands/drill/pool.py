@@ -33,6 +33,8 @@ class Pending:
     sent_ns: int = 0
     # Since when the server has been rejecting the writes of this connection as read-only.
     rejected_ns: int = 0
+    # A former leader's write to look for afterward. It is reset to 0 if the server lacks it.
+    sought: int = 0
 
 
 Inbox = SimpleQueue[Pending | None]
@@ -76,9 +78,13 @@ class Pool:
             self.idle.pop().inbox.put(None)
 
     def has_room(self, server: str) -> bool:
-        """Whether another connection to this server may stay open."""
+        """Whether another connection to this server may stay open.
+
+        A new connection has no place until its write ends, so it cannot displace an older one.
+        """
         idle = sum(connection.server == server for connection in self.idle)
-        return idle + len(self._unanswered(server)) < MAX_POOL
+        busy = sum(not write.is_fresh for write in self._unanswered(server))
+        return idle + busy < MAX_POOL
 
     def may_add_write(self, server: str) -> bool:
         """Whether a new connection may add to this server's unanswered writes."""

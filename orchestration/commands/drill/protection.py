@@ -2,11 +2,12 @@
 
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.records import DrillManifest, Setting
+from orchestration.commands.drill.summary import OutageResult
 
 # Up to version 0.4.0, only the description of the durability had the client's setting.
 _RELEASED_CLIENT_SETTING: Final = re.compile(r"\bw=\w+|no WAIT|WAIT \d+|WAITAOF \d+ \d+")
@@ -43,6 +44,16 @@ def quorums(
         ]
         quorums.append(_quorum(readings[-1], manifest) if readings else None)
     return quorums
+
+
+def lowerings(outages: Sequence[OutageResult]) -> Iterator[tuple[OutageResult, int]]:
+    """Yield each outage after which k was lower, with the last k that was read before it."""
+    k = None
+    for outage in outages:
+        # Outages can follow each other too closely for a reading between them.
+        k = k if outage.k is None else outage.k
+        if k is not None and outage.k_after is not None and outage.k_after < k:
+            yield outage, k
 
 
 def _quorum(setting: Setting, manifest: DrillManifest) -> int | None:

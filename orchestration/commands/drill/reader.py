@@ -168,6 +168,7 @@ class Reader:
     def _miss_unread(self, turn: _Turn) -> None:
         self._reads.writes += len(turn.unread)
         self._reads.stale += len(turn.unread)
+        self._reads.unanswered += len(turn.unread)
         turn.missed.update((write.key, write) for write in turn.unread)
         turn.unread.clear()
 

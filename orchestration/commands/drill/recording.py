@@ -16,6 +16,7 @@ from orchestration.commands.drill.records import (
     NS_PER_S,
     Attempt,
     DrillRun,
+    Host,
     Skip,
     Start,
 )
@@ -99,6 +100,7 @@ class History:
             error=detail[:MAX_ERROR_CHARACTERS],
             is_fresh=pending.is_fresh,
             paused_ns=paused_ns,
+            found=0 if error else pending.sought,
         )
         self._file.write(msgspec.json.encode(attempt) + b"\n")
         self._file.flush()  # the history must survive if this process is killed
@@ -111,10 +113,11 @@ class History:
 
 
 class Logins:
-    """Records, once each, when a server started, and that a host was skipped unasked."""
+    """Records, once each, the start and the host of a server, and a host that was skipped."""
 
     def __init__(self, probe: Probe, run: DrillRun, clock: Clock) -> None:
         self.starts: dict[str, Start] = {}
+        self.addresses: dict[str, str] = {}
         self._probe, self._run, self._clock = probe, run, clock
         self._skips_to_record: set[Symptom] = set()
         if not probe.host_timeout_s:
@@ -128,6 +131,9 @@ class Logins:
             started_ns = self._clock.tick() - round(uptime_s * NS_PER_S)
             self.starts[server] = Start(server, address, started_ns)
             self._run.add(self.starts[server])
+        if server in self._probe.addresses and server not in self.addresses:
+            self.addresses[server] = self._probe.addresses[server]
+            self._run.add(Host(server, self.addresses[server]))
         for symptom in self._skips_to_record & self._probe.skipped:
             self._skips_to_record.remove(symptom)
             self._run.add(Skip(symptom))

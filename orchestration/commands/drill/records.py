@@ -44,6 +44,16 @@ _EVENTS_LOCK: Final = threading.Lock()
 
 
 class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings of a drill.
+
+    Attributes:
+        engine, url, table: the engine, the address, and the table's name.
+        rate_per_s, duration_s, timeout_s, settle_s, trigger, times, reader_url, spawn_rate, expect:
+            as given by the options.
+        workload: the locustfile.
+        users: its number of users.
+    """
+
     engine: str
     url: str
     # It goes into statements, also when it comes from a run folder.
@@ -76,6 +86,17 @@ class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DrillManifest(RunHeader, kw_only=True):
+    """``manifest.json`` of a drill.
+
+    Attributes:
+        began_at: when the drill began to write, in local time with its offset from UTC.
+        place: the drill's table in the engine's terms.
+        durability, client_setting: the settings that decided what its writes waited for at the
+            start.
+        replication: what those settings meant. It is None or absent if unknown.
+        revealed: what the cluster revealed at the start of the drill.
+    """
+
     plan: DrillPlan
     began_at: datetime
     place: str
@@ -84,14 +105,22 @@ class DrillManifest(RunHeader, kw_only=True):
     replication: Replication | None = None
     revealed: Revealed = Revealed()
     client_setting: str | None = None
+    cleanup_error: str = ""
 
 
 class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """A write in the format of any history. Its key and its value are its number.
+    """A write in the format of any history.
 
     Attributes:
-        is_fresh: whether it had a new connection, or a pooler sent it to another server.
+        process, key, value: the write's number.
+        node: the server that the write was sent to. It is absent if the login failed.
+        symptom: how the attempt failed.
+        error: the first 200 characters of the message.
+        is_fresh: whether a new connection was opened for it, or a pooler sent it to another server
+            than the previous write of its connection.
         paused_ns: how long the drill itself did not run since the previous line.
+        found: the number of a former primary's write that this server had right afterward;
+            otherwise 0.
     """
 
     key: Annotated[int, msgspec.Meta(ge=0, le=10**8)]
@@ -100,6 +129,7 @@ class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False
     error: str = ""
     is_fresh: bool = False
     paused_ns: Annotated[int, msgspec.Meta(ge=0, le=MAX_TIME_NS)] = 0
+    found: int = 0
 
     @property
     def is_stranded(self) -> bool:
@@ -108,12 +138,17 @@ class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True, tag="check"):
-    """A comparison of the table with all writes that had ended by ``at_ns``.
+    """A comparison of the table with the history.
 
     Attributes:
-        lost: the acknowledged writes that are missing.
-        committed: the writes with an unknown outcome that are present.
-        is_deferred: whether a later command made it, when any server may have been the leader.
+        at_ns: the check covers the writes that had ended by this time.
+        server: the server that it read them from.
+        lost, committed: the acknowledged writes that are missing, and the writes with an unknown
+            outcome that are present. Their numbers are given as pairs of a first number and the one
+            after the last.
+        is_final: whether this is the final check.
+        is_deferred: whether a later command made it, such as ``--resume``, when any server may have
+            been the leader.
     """
 
     at_ns: int
@@ -125,7 +160,13 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, tag="check"):
 
 
 class Round(msgspec.Struct, frozen=True, kw_only=True, tag="round"):
-    """One run of the trigger. ``exit_code`` is None if it had to be stopped."""
+    """One run of the trigger.
+
+    Attributes:
+        start_ns, end_ns: when the command started and ended.
+        exit_code: None if it had to be stopped.
+        output_file: the file with its output.
+    """
 
     number: int
     start_ns: int
@@ -138,9 +179,8 @@ class Reads(msgspec.Struct, kw_only=True, tag="reads"):
     """What the reader saw of some writes.
 
     Attributes:
-        visible_ms: by delay, how many writes became visible after that long.
-        never_visible: how many had not become visible when the reader stopped waiting.
-        on_leader: how many were read from the server that had acknowledged them.
+        writes, stale, never_visible, on_leader, errors, unanswered: as in the summary's ``reader``.
+        visible_ms: for each delay, the number of writes that became visible after that long.
     """
 
     writes: int = 0
@@ -149,24 +189,49 @@ class Reads(msgspec.Struct, kw_only=True, tag="reads"):
     never_visible: int = 0
     on_leader: int = 0
     errors: int = 0
+    unanswered: int = 0
 
 
 class Start(msgspec.Struct, frozen=True, tag="start"):
-    """When a server process started. ``address`` is the part of its name that a restart keeps."""
+    """When a server process started.
+
+    Attributes:
+        address: the part of the server's name that a restart keeps.
+        at_ns: when it started.
+    """
 
     server: str
     address: str
     at_ns: int
 
 
+class Host(msgspec.Struct, frozen=True, tag="host"):
+    """Where a login first reached a server whose name does not say that.
+
+    Attributes:
+        address: the server's entry in the summary's ``addresses``.
+    """
+
+    server: str
+    address: str
+
+
 class Skip(msgspec.Struct, frozen=True, tag="skip"):
-    """A login skipped a host with this symptom, although the address does not ask for that."""
+    """A login skipped a host with this symptom, although the address does not ask for that.
+
+    Attributes:
+        symptom: one entry of the summary's ``skipped_hosts``.
+    """
 
     symptom: Symptom
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True, tag="setting"):
-    """How the leader replicated after an outage. The manifest has the same for the start."""
+    """How the leader replicated after an outage.
+
+    Attributes:
+        durability, replication, revealed: as in the manifest, but after an outage.
+    """
 
     at_ns: int
     server: str
@@ -176,12 +241,16 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True, tag="setting"):
 
 
 class Prompt(msgspec.Struct, frozen=True, tag="prompt"):
-    """The user was asked to cause a fault that need not show as an outage."""
+    """The user was asked to cause a fault that need not show as an outage.
+
+    Attributes:
+        at_ns: when a drill with ``--expect no-failover`` asked for the fault.
+    """
 
     at_ns: int
 
 
-Event = Check | Round | Reads | Start | Skip | Setting | Prompt
+Event = Check | Round | Reads | Start | Host | Skip | Setting | Prompt
 
 
 class DrillRun(msgspec.Struct, frozen=True):

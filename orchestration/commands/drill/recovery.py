@@ -43,6 +43,8 @@ class Recovery:
         trigger_ns: from when the user's fault may have taken effect, if that is known.
         settle_s: how long no request must fail or hang before the errors count as over.
         suspects_writes: whether a write that succeeds during an outage leaves its kind unchecked.
+        given_up_ns: when the drill went on to another round, in order. That round can rescue a
+            kind that is still broken, such as by switching back to the server that it is stuck on.
     """
 
     def __init__(
@@ -53,7 +55,10 @@ class Recovery:
         settle_s: float,
         *,
         suspects_writes: bool = True,
+        given_up_ns: Sequence[int] = (),
     ) -> None:
+        self._given_up_ns = [*given_up_ns]
+        self._stuck: set[str] = set()
         self._suspects_writes = suspects_writes
         self._kinds, self._outages = kinds, outages
         self._settle_ns = round(settle_s * NS_PER_S)
@@ -73,6 +78,10 @@ class Recovery:
 
     def add(self, line: Line) -> bool:
         """Take the next line of `attribute_exceptions`, and return whether it is a failure."""
+        if self._given_up_ns and line.end_ns > self._given_up_ns[0]:
+            del self._given_up_ns[0]
+            if result := self.result():
+                self._stuck |= {kind.name for kind in result.kinds_in("failing", "hanging")}
         self._now_ns = line.end_ns
         self._enter_faults()
         if isinstance(line, Waiting):
@@ -196,7 +205,7 @@ class Recovery:
         for name, sent_ns in hanging_names.items():
             kind = self._kinds.kind_of(name)
             hanging_kinds[kind] = min(sent_ns, hanging_kinds.get(kind, sent_ns))
-        kinds = self._results(self._by_kind, hanging_kinds)
+        kinds = [*map(self._unless_stuck, self._results(self._by_kind, hanging_kinds))]
         errors = sum(kind.errors for kind in kinds)
         was_down = any(outage.downtime_s * NS_PER_S > MIN_GAP_NS for outage in self._outages)
         has_waited = any(series.has_waited for series in self._by_kind.values())
@@ -209,8 +218,15 @@ class Recovery:
             kind.downtime_at_most_s for kind in kinds if kind.downtime_at_most_s is not None
         ]
         is_bounded = is_recovered and len(bounds_s) == len(kinds)
+        silence_s = rounded_s(max(self._silence_ns, self._now_ns - self._success_ns))
+        # A rare request that has failed once has no run of failures, but it was down.
+        failed_once_s = [
+            kind.downtime_at_most_s or silence_s
+            for kind in kinds
+            if kind.errors and not kind.is_frequent
+        ]
         return ApplicationResult(
-            downtime_s=max(kind.downtime_s for kind in kinds),
+            downtime_s=max(kind.downtime_s for kind in kinds) or max(failed_once_s, default=0.0),
             downtime_at_least_s=max(kind.downtime_at_least_s for kind in kinds),
             downtime_at_most_s=max(bounds_s) if is_bounded else None,
             is_observed=is_observed,
@@ -218,12 +234,17 @@ class Recovery:
             is_settled=is_recovered,
             errors=errors,
             ignored_errors=sum(series.errors.ignored for series in self._by_kind.values()),
-            silence_s=rounded_s(max(self._silence_ns, self._now_ns - self._success_ns)),
+            silence_s=silence_s,
             stopped_users=self._waiting.stopped_users,
             hanging=sum(self._waiting.overdue.get(name, 0) for name in hanging_names),
             kinds=kinds,
             requests=self._named_results(hanging_names, kinds),
         )
+
+    def _unless_stuck(self, kind: RequestResult) -> RequestResult:
+        if kind.name not in self._stuck or kind.state in {"failing", "hanging"}:
+            return kind
+        return replace(kind, state="stuck", is_recovered=False, downtime_at_most_s=None)
 
     def _named_results(
         self, hanging: dict[str, int], kinds: Sequence[RequestResult]

@@ -1,6 +1,6 @@
 """The report of a drill."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, Literal
 
@@ -174,7 +174,7 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
             for name, time_s in outage.seconds_by_symptom.items()
         )
         facts = {
-            "Primary": _change(outage),
+            "Primary": _change(outage, summary.addresses),
             "Attempts": ", ".join(symptoms),
             "Interrupted": _interrupted(outage),
         }
@@ -191,11 +191,11 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
         yield Result("Primary", "did not change")
 
 
-def _change(outage: OutageResult) -> str:
+def _change(outage: OutageResult, addresses: Mapping[str, str]) -> str:
     old, new = outage.old_server, outage.new_server
+    name = literal(short_name(old, new, addresses))
     if new:
-        return literal(f"moved from {short_name(old, new)} to {short_name(new, old)}")
-    name = literal(short_name(old))
+        return f"moved from {name} to {literal(short_name(new, old, addresses))}"
     return f"{name} resumed, without a failover" if outage.is_over else name
 
 
@@ -328,7 +328,7 @@ def _all_outages(summary: DrillSummary) -> Table:
                 for heading, times_s in optional.items()
                 if any(times_s)
             ),
-            words("primary", [*map(_change, outages)]),
+            words("primary", [_change(outage, summary.addresses) for outage in outages]),
         ],
         caption=caption,
     )

@@ -3,7 +3,7 @@
 import math
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from itertools import accumulate, islice, pairwise, takewhile
 from typing import Final, NamedTuple
@@ -20,7 +20,9 @@ from orchestration.commands.drill.records import (
     NS_PER_S,
     Attempt,
     Check,
+    DrillPlan,
     DrillRun,
+    Host,
     Reads,
     Round,
     Setting,
@@ -32,6 +34,7 @@ from orchestration.commands.drill.records import (
 )
 from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.sentences import is_split_brain_open, main_results, warnings
+from orchestration.commands.drill.series import LEAD_NS
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
     ApplicationResult,
@@ -58,11 +61,15 @@ class _Loss(NamedTuple):
     first_ns: int
 
 
-def summarise(run: DrillRun, *, suspects_writes: bool = True) -> DrillSummary:
+def summarise(
+    run: DrillRun, *, suspects_writes: bool = True, settled_ns: int | None = None
+) -> DrillSummary:
     """Read the history twice: first to find the outages, then to attribute each write to one.
 
     Args:
         suspects_writes: as for `Recovery`. A rehearsal judges such writes itself.
+        settled_ns: when the wait for the application ended because it had recovered. Trouble that
+            begins while the load is stopped gets no time to end, so it proves nothing.
     """
     manifest, plan = run.manifest, run.manifest.plan
     # The drill may still be running, so no check must be newer than the history that is read.
@@ -101,6 +108,7 @@ def summarise(run: DrillRun, *, suspects_writes: bool = True) -> DrillSummary:
         ],
         delays=[*delays.longest(tracker, end_ns)],
         skipped_hosts=[skip.symptom for skip in run.events(Skip)],
+        addresses={host.server: host.address for host in run.events(Host)},
         failovers=sum(bool(outage.successor(starts)) for outage in tracker.outages),
         rounds=[*run.events(Round)],
         reader=_reader_result(run.events(Reads)) if plan.reader_url else None,
@@ -121,14 +129,27 @@ def summarise(run: DrillRun, *, suspects_writes: bool = True) -> DrillSummary:
         run.trigger_ns(),
         plan.settle_s,
         suspects_writes=suspects_writes,
+        given_up_ns=[*_timeouts_ns(summary.rounds, tracker.outages, plan)],
     )
-    summary.application = _application_result(run, recovery, summary.timeline, end_ns)
+    watched_ns = min(end_ns, settled_ns or end_ns)
+    summary.application = _application_result(run, recovery, summary.timeline, watched_ns)
     judge(summary, plan)
     summary.sentence = " ".join(
         [f"{topic.value}: {value}." for topic, value in main_results(summary, plan).items()]
         + [warning.cause for warning in warnings(summary)]
     )
     return summary
+
+
+def _timeouts_ns(
+    rounds: Sequence[Round], outages: Sequence[Outage], plan: DrillPlan
+) -> Iterator[int]:
+    """Yield a time just before each round that began after the application's time was up."""
+    for round_ in rounds[1:]:
+        ends_ns = [outage.end_ns for outage in outages if outage.end_ns < round_.start_ns]
+        if ends_ns and round_.start_ns - ends_ns[-1] >= (plan.settle_s + plan.timeout_s) * NS_PER_S:
+            # The outage begins at the last acknowledgment, which can precede the trigger.
+            yield round_.start_ns - plan.interval_ns - LEAD_NS
 
 
 def _application_result(
@@ -260,7 +281,7 @@ def _reader_result(batches: Iterable[Reads]) -> ReaderResult:
         index = bisect_left(ranks, percent * (visible.total() + totals["never_visible"]) / 100)
         return delays_ms[index] if index < len(delays_ms) else None
 
-    names = ("writes", "stale", "never_visible", "on_leader", "errors")
+    names = ("writes", "stale", "never_visible", "on_leader", "errors", "unanswered")
     return ReaderResult(
         p50_ms=percentile(50), p99_ms=percentile(99), **{name: totals[name] for name in names}
     )

@@ -1,11 +1,11 @@
 """The results of a drill in words."""
 
 import statistics
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from enum import Enum
 from typing import Final
 
-from orchestration.commands.drill import application_sentences
+from orchestration.commands.drill import application_sentences, protection
 from orchestration.commands.drill.delays import LOGINS, OPEN_CONNECTIONS
 from orchestration.commands.drill.records import NS_PER_S, DrillPlan
 from orchestration.commands.drill.summary import (
@@ -19,6 +19,7 @@ from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS
 from orchestration.engines.interface.probe import Symptom, address_of_server
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, fixed, ms, seconds, share
 
 SYMPTOMS: Final[dict[str, str]] = {
@@ -28,7 +29,7 @@ SYMPTOMS: Final[dict[str, str]] = {
     Symptom.ERROR: "other errors",
     UNOBSERVED: "not observed",
 }
-_DELAYS: Final = {
+_DELAYS: Final[dict[str, str]] = {
     LOGINS: "New connections failed",
     OPEN_CONNECTIONS: "Open connections stayed on a read-only or silent server",
 }
@@ -56,10 +57,10 @@ TOPIC_OF_QUANTITY: Final = {
 }
 
 
-def short_name(server: str, other: str = "") -> str:
+def short_name(server: str, other: str, addresses: Mapping[str, str]) -> str:
     """Return a server's address, or its whole name if ``other`` has the same address."""
-    address = address_of_server(server)
-    return server if address == address_of_server(other) else address
+    address, of_other = (addresses.get(name) or address_of_server(name) for name in (server, other))
+    return server if address == of_other else address
 
 
 def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
@@ -213,23 +214,14 @@ def warnings(summary: DrillSummary) -> Iterator[Caution]:
 
 
 def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
-    for outage in summary.outages:
-        if outage.k is not None and outage.k_after is not None and outage.k_after < outage.k:
-            yield _lowered_quorum_warning(outage)
-            break
+    if lowering := next(protection.lowerings(summary.outages), None):
+        yield _lowered_quorum_warning(*lowering)
     if split := [outage for outage in summary.outages if outage.split_brain_s]:
         yield _split_brain_warning(split, summary.duration_s)
     for delay in summary.delays:
-        bound = "up to" if delay.is_over else "at least"
-        yield Caution(
-            f"{_DELAYS[delay.cause]} for {bound} {seconds(delay.duration_s)}.",
-            "An application can be down for that long.",
-        )
-    for symptom in summary.skipped_hosts:
-        yield Caution(
-            f"The drill skipped a host ({SYMPTOMS[symptom]}), which the URL does not ask for.",
-            "An application can be down for longer.",
-        )
+        text = delay_in_words(delay.cause, delay.duration_s, is_over=delay.is_over)
+        yield Caution(f"{text}.", delay_remedy({delay.cause}, summary.engine))
+    yield from map(skip_warning, summary.skipped_hosts)
     if any(outage.is_unreplicated for outage in summary.outages):
         yield Caution(
             "The drill's table was not replicated to the new server; your own tables may have been."
@@ -247,13 +239,38 @@ def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
         )
 
 
-def _lowered_quorum_warning(outage: OutageResult) -> Caution:
+def delay_in_words(cause: str, duration_s: float, *, is_over: bool) -> str:
+    return f"{_DELAYS[cause]} for {'up to' if is_over else 'at least'} {seconds(duration_s)}"
+
+
+def delay_remedy(causes: Collection[str], engine: str) -> str:
+    remedy = "An application can be down for that long."
+    if OPEN_CONNECTIONS not in causes:
+        return remedy
+    remedy += " Have a proxy close such connections"
+    if timeout := recorded_engine(engine).timeout_parameters:
+        remedy += (
+            ". For a silent server, a timeout also works: set one in the application, and add "
+            f"`{timeout}` to the drill's URL"
+        )
+    return f"{remedy}."
+
+
+def skip_warning(symptom: str) -> Caution:
+    return Caution(
+        f"The drill skipped a host ({SYMPTOMS[symptom]}), which the URL does not ask for.",
+        "An application can be down for longer. If yours skips such a host too, give the URL "
+        "`target_session_attrs=read-write` and `connect_timeout`.",
+    )
+
+
+def _lowered_quorum_warning(outage: OutageResult, earlier_k: int) -> Caution:
     remedy = "Check whether the primary stopped waiting for its replicas after a timeout."
     if outage.new_server:
         remedy = "Make the failover restore the setting, and check that enough replicas remain."
     return Caution(
         f"After outage {outage.number}, the primary protected writes less: "
-        f"k={outage.k_after} instead of k={outage.k}.",
+        f"k={outage.k_after} instead of k={earlier_k}.",
         f"The next failover can lose data. {remedy}",
     )
 
@@ -271,7 +288,7 @@ def _split_brain_warning(outages: list[OutageResult], duration_s: float) -> Caut
 
 def _reader_warnings(reader: ReaderResult, failovers: int) -> Iterator[Caution]:
     # The right address also leads to the leader for a while, if its replica is promoted.
-    if reader.on_leader and (not failovers or reader.on_leader == reader.writes):
+    if reader.on_leader and (not failovers or reader.is_leader_only):
         yield Caution(
             f"{count(reader.on_leader, 'read')} went to the primary.",
             "Check that `--reader` leads to a replica.",

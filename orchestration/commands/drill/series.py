@@ -20,7 +20,7 @@ from orchestration.commands.drill.baseline import MIN_GAP_NS, Baseline
 from orchestration.commands.drill.kinds import is_write
 from orchestration.commands.drill.records import NS_PER_S, rounded_s
 from orchestration.commands.drill.summary import RequestResult, RequestState
-from orchestration.load.contract.request_log import Response
+from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Response
 
 # The application may notice the start or the end of an outage this long before the drill does.
 LEAD_NS: Final = NS_PER_S
@@ -215,7 +215,9 @@ class Series:
             self._last_error = failure.error
         if response.error:
             return
-        if self.usual_ns is not None and is_hanging(took_ns, self.usual_ns):
+        # Exceptions borrow the successes of all other kinds, which have their own usual durations.
+        can_hang = self.name != TASK_EXCEPTIONS
+        if can_hang and self.usual_ns is not None and is_hanging(took_ns, self.usual_ns):
             self._add_trouble(response)
             self._gaps.add_success(response.end_ns)
         else:

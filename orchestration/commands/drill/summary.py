@@ -13,11 +13,38 @@ UNOBSERVED: Final = "unobserved"
 """Takes the place of a symptom for downtime in which no attempt failed or had to wait."""
 
 DelayCause = Literal["logins", "open_connections"]
-RequestState = Literal["working", "failing", "hanging", "unconfirmed", "unchecked", "ambiguous"]
+RequestState = Literal[
+    "working", "failing", "hanging", "stuck", "unconfirmed", "unchecked", "ambiguous"
+]
 
 
 class OutageResult(msgspec.Struct, kw_only=True):
-    """``lost`` and ``committed`` are None until a check has covered the outage."""
+    """One outage.
+
+    Attributes:
+        number: its number, starting at 1.
+        started_at: its start in local time.
+        start_s, end_s: the times of the acknowledged writes before and after it.
+        downtime_s: the time without acknowledged writes. It is less than the difference of those
+            times if the outage has several gaps.
+        is_over: whether writes resumed. If not, ``end_s`` is the end of the drill, and
+            ``downtime_s`` is a lower bound.
+        old_server, new_server: the servers before and after it. ``new_server`` is empty if the same
+            server resumed, or none did.
+        split_brain_s: how long the old server kept acknowledging writes after the new one began to.
+            It is 0 if the new one got them.
+        seconds_by_symptom: the downtime by symptom: ``refused``, ``timed_out``, ``read_only``,
+            ``error`` and ``unobserved``.
+        lost: its lost writes; None until a check has covered the outage.
+        lost_span_s: the time from the first of their acknowledgments to the last.
+        lost_span_at_most_s: the upper end of that span for a client that writes all the time, or
+            None if it has none.
+        unknown: its writes without a definite response.
+        committed: those of them that were present; None until a check has covered these writes.
+        is_unreplicated: whether the new server lacked even the first write.
+        k, k_after: the write quorum as it was last read before this outage, and before the next one
+            or at the end. Each is None if it is not known.
+    """
 
     number: int
     started_at: datetime
@@ -40,7 +67,11 @@ class OutageResult(msgspec.Struct, kw_only=True):
 
 
 class Delay(msgspec.Struct, frozen=True):
-    """How long one kind of client failed, including the outages in that time."""
+    """How long one kind of client failed, including the outages in that time.
+
+    Attributes:
+        duration_s: how long that kind of client failed, including the outages in that time.
+    """
 
     cause: DelayCause
     duration_s: float
@@ -48,7 +79,19 @@ class Delay(msgspec.Struct, frozen=True):
 
 
 class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
-    """A percentile is None if too many writes never became visible."""
+    """What the reader saw of the drill's writes.
+
+    Attributes:
+        writes, stale: the writes that were sampled for stale reads, and those that the first read
+            missed.
+        p50_ms, p99_ms: the time from a write's acknowledgment until the response of the first read
+            that saw it. They include writes that were not sampled. A percentile is None if too many
+            writes never became visible.
+        never_visible: writes that were still missing when the reader stopped waiting.
+        on_leader, errors: writes that were read from the server that had acknowledged them, and
+            failed reads or logins.
+        unanswered: writes that count as stale because their first read failed or hung.
+    """
 
     writes: int
     stale: int
@@ -57,10 +100,31 @@ class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
     never_visible: int
     on_leader: int
     errors: int
+    unanswered: int = 0
+
+    @property
+    def is_leader_only(self) -> bool:
+        """Whether the leader answered reads, and no other server did."""
+        return 0 < self.on_leader == self.writes - self.unanswered
 
 
 class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What the outages did to the application's requests of one kind or name."""
+    """What the outages did to the application's requests of one kind or name.
+
+    Attributes:
+        downtime_s, downtime_at_least_s, downtime_at_most_s, is_recovered, errors: as for the whole
+            application.
+        errors_until_s: the longest time from an outage's start to an error.
+        slowest_s: the longest wait for a response.
+        is_frequent, usual_errors, baseline_requests: its behavior before the first outage.
+        state: its kind's state at the end. ``stuck`` means that it failed or hung until a later
+            round began, ``unconfirmed`` too few successes, ``ambiguous`` too many usual errors, and
+            ``unchecked`` a write that succeeded without the database.
+        failing_share: if it is failing, the fraction of its last 200 requests that failed or hung.
+        relapses, streak: how often it failed again after a success, and its successes since the
+            last failure or outage.
+        last_error: the last error that counted.
+    """
 
     name: str
     downtime_s: float
@@ -81,7 +145,26 @@ class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The longest downtime of a locustfile's requests, and the interval in which it lies."""
+    """The longest downtime of a locustfile's requests, and the interval in which it lies.
+
+    Attributes:
+        downtime_s: the longest downtime that was seen: for a frequent request from one success to
+            the next, and otherwise from its first failure to its last. If only rare requests
+            failed, and each just once, it is their upper end, or ``silence_s`` if they have none.
+        is_recovered, is_settled: both say whether every request that failed was seen to recover,
+            and none failed or hung in the last ``settle_s``.
+        errors, ignored_errors: the requests that failed, and those with a usual error that did not
+            count.
+        downtime_at_least_s: the lower end of the interval that decides requirements.
+        downtime_at_most_s: its upper end, or None if there is none.
+        is_observed: false if the database was down, but no request failed or slowed.
+        stopped_users, hanging: the number of Locust users that stopped, and of requests that still
+            hung at the end.
+        silence_s: the longest time in which no request succeeded.
+        kinds: one per kind of request. These decide the application's results.
+        requests: one per request name.
+        succeeded, failed: the requests in each step of the drill's ``timeline``.
+    """
 
     downtime_s: float
     is_recovered: bool
@@ -104,11 +187,21 @@ class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_broken(self) -> bool:
-        """Whether requests were seen to fail or hang at the end."""
-        return bool(self.kinds_in("failing", "hanging"))
+        """Whether requests were seen to fail or hang at the end of the drill, or of a round."""
+        return bool(self.kinds_in("failing", "hanging", "stuck"))
 
 
 class RequirementResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of one requirement.
+
+    Attributes:
+        text, quantity: for example ``downtime<30s`` and ``downtime``.
+        value: the measured value in ms, writes or percent.
+        is_lower_bound: whether the true value can be larger.
+        at_least, at_most: the smallest and the largest that the true value can be, or None if that
+            is not known.
+    """
+
     text: str
     quantity: str
     value: float | None = None
@@ -119,7 +212,13 @@ class RequirementResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Timeline(msgspec.Struct, frozen=True, kw_only=True):
-    """Numbers of writes, for each step of time."""
+    """Numbers of writes, for each step of time.
+
+    Attributes:
+        step_s: the length of a step.
+        acknowledged, lost, failed: for each step, the writes that were acknowledged in it, those of
+            them that were lost, and all other attempts that ended in it.
+    """
 
     step_s: float
     acknowledged: list[int]
@@ -128,7 +227,48 @@ class Timeline(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DrillSummary(msgspec.Struct, kw_only=True):
-    """``lost`` counts what the last check found, and is provisional unless ``is_verified``."""
+    """The results of a drill; written as ``summary.json``.
+
+    Attributes:
+        run, sentence, status: as in a sweep's ``summary.json``.
+        verdict: ``violated`` after data loss that no requirement permits, and ``unknown`` if the
+            drill is inconclusive.
+        doubts: the reasons why the measurements are inconclusive. A requirement that cannot be
+            decided also makes the verdict ``unknown``, but is not listed here.
+        result: the result of all requirements: ``breached`` if one was breached, otherwise
+            ``unknown`` or ``passed``. It is None without requirements.
+        engine, version, url: the engine, the server's version at the start, and the address.
+        expect: the value of ``--expect``.
+        client_setting: the durability of the drill's writes, such as ``w=majority``, if each client
+            chooses it.
+        duration_s, longest_gap_s: the time until the last write ended, and the longest time without
+            an acknowledgment.
+        paused_s, longest_pause_s: the total and the longest time for which the drill itself did not
+            run, for example on a suspended machine.
+        acknowledged, lost: the acknowledged writes, and those that were missing in the last check.
+        is_verified: whether the final check was made, and counts. If not, ``lost`` and
+            ``committed`` count only what earlier checks found, and **0 does not mean that nothing
+            was lost**.
+        is_check_misdirected: whether the final check does not count, because it read a server that
+            had been replaced.
+        reappeared: acknowledged writes that were missing in one check, but present in the last.
+        unknown, committed: writes without a definite response, and those of them that were present
+            in the last check.
+        delays: failures beyond the outages.
+        skipped_hosts: the symptoms of hosts that logins skipped, although the URL does not ask for
+            that.
+        addresses: for each server whose name has no host, where the drill first reached it.
+        failovers: outages after which another server acknowledged writes.
+        losing_failovers: failovers with data loss.
+        losing_share_at_most: the 95% upper bound on their probability. It is None without a
+            failover, without the final check, or if writes were lost outside a failover.
+        errors: the first 10 different error messages, with the number of attempts that received
+            each.
+        rounds: one per run of the trigger.
+        reader: None without ``--reader``.
+        application: None without ``-f``, or if no request succeeded before the first outage.
+        timeline: the data of the chart.
+    """
 
     schema: int = SCHEMA
     run: str
@@ -156,6 +296,7 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     outages: list[OutageResult]
     delays: list[Delay] = []
     skipped_hosts: list[str] = []
+    addresses: dict[str, str] = {}
     failovers: int
     losing_failovers: int = 0
     losing_share_at_most: float | None = None

@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -81,7 +81,20 @@ def read(session: Session, first: int, end: int) -> Collection[int]:
 
 def open_leader(probe: Probe, has_ended: Callable[[], bool] = lambda: False) -> Session:
     """Return a new connection on which a write has succeeded."""
-    session = probe.connect(for_writes=True)
+    return _marked(probe.connect(for_writes=True), has_ended)
+
+
+def open_among_hosts(probe: Probe, servers: Collection[str]) -> Session:
+    """Like `open_leader`, for one of these servers, wherever the address lists it."""
+    for log_in in probe.logins_per_host():
+        with suppress(ProbeError):
+            if (session := log_in()).server in servers:
+                return _marked(session, lambda: False)
+            session.close()
+    raise ProbeError(Symptom.ERROR, "no host leads to the expected server", is_definite=True)
+
+
+def _marked(session: Session, has_ended: Callable[[], bool]) -> Session:
     try:
         write(session, MARKER, has_ended)
     except ProbeError:

@@ -128,7 +128,9 @@ def _downtime(summary: DrillSummary) -> _Measurement | None:
         outage.downtime_s - outage.seconds_by_symptom.get(UNOBSERVED, 0.0) for outage in outages
     ]
     most_s = max(
-        longest_s if outages else summary.longest_gap_s,
+        longest_s,
+        # Such a fault can cause a stall that is too short to be an outage.
+        summary.longest_gap_s if summary.expect == "no-failover" else 0.0,
         summary.longest_pause_s,
         *(delay.duration_s for delay in summary.delays),
     )
@@ -176,7 +178,7 @@ def _reads(quantity: str, reader: ReaderResult | None) -> _Measurement | None:
     value = {"stale": 100 * reader.stale / reader.writes, "visible": reader.p99_ms}.get(quantity)
     if value is not None:
         # Reads from the leader say nothing about a replica.
-        most = math.inf if reader.on_leader == reader.writes else value
+        most = math.inf if reader.is_leader_only else value
         return _Measurement(value, Interval(value, most))
     waited_ms = DRAIN_NS / NS_PER_MS
     return _Measurement(waited_ms, Interval(waited_ms)) if reader.never_visible else None

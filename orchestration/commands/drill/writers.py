@@ -4,6 +4,8 @@ The pool shows what open connections experience, including an old leader that ke
 New connections show where the address leads now. They are opened on schedule, without waiting for
 earlier attempts, so that a timeout never delays the discovery that the database is back. A new
 connection adds a write only if an acknowledgment is overdue, or if it has reached another server.
+An address with several hosts leads to the first that works. So each host is also watched by itself,
+and gets a write once it has been promoted beside a leader that still works.
 
 Invariant: every write that is sent gets exactly one line in the history, in the order in which the
 writes end. Whoever removes an attempt from `Pool.pending` records it: its own thread, or `stop`.
@@ -29,7 +31,13 @@ from orchestration.commands.drill.pool import Idle, Inbox, Pending, Pool
 from orchestration.commands.drill.recording import Clock, History, Logins
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS, PROBE_NS, STEADY_PROBE_NS
-from orchestration.engines.interface.probe import Probe, ProbeError, Session, Symptom
+from orchestration.engines.interface.probe import (
+    Probe,
+    ProbeError,
+    Session,
+    Symptom,
+    address_of_server,
+)
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
 
@@ -54,6 +62,12 @@ def _raise_file_limit() -> None:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
 
 
+def _has(session: Session, number: int) -> bool:
+    with suppress(ProbeError):
+        return bool(session.read(number, number + 1))
+    return False
+
+
 class Writers:
     """Writes until `stop`. ``on_ack`` gets what the current leader acknowledges, under the lock."""
 
@@ -74,9 +88,12 @@ class Writers:
         self.crash: BaseException | None = None
         self._due_ns = self._clock.tick_ns  # of the next write
         self._end_ns = self._clock.tick_ns  # of the history so far
+        self._sought_ns = 0  # when the leader was last asked for a former leader's write
         self._is_stopping = False
         _raise_file_limit()
         self._start(self._schedule)
+        for log_in in probe.logins_per_host():
+            self._start(partial(self._watch_host, log_in))
 
     @property
     def outages(self) -> list[Outage]:
@@ -149,16 +166,41 @@ class Writers:
                     self._pool.pending.add(login)
                 wait_ns = self._due_ns - now_ns if self._due_ns > now_ns else interval_ns
             if login:  # starting a thread waits for it, so that must not hold the lock
-                self._start(partial(self._serve, login))
+                self._start(partial(self._serve, login, self._probe.connect_as_application))
             time.sleep(min(wait_ns, TICK_NS) / NS_PER_S)
 
-    def _serve(self, login: Pending) -> None:
+    def _watch_host(self, log_in: Callable[[], Session]) -> None:
+        """A host that accepted writes all along may be a replica, which a write would damage."""
+        usual = None  # the address of its server, or "" since it was read-only
+        while not self._is_stopping:
+            try:
+                session = log_in()
+            except ProbeError as error:
+                usual = "" if error.symptom is Symptom.READ_ONLY else usual
+            else:
+                address = address_of_server(session.server)
+                if usual is None or session.server == self.tracker.server:
+                    usual = address
+                if address == usual or not self._write_to_rival(session):
+                    session.close()
+            time.sleep(STEADY_PROBE_NS / NS_PER_S)
+
+    def _write_to_rival(self, session: Session) -> bool:
+        """Return whether it is written to. Only the application's address can end an outage."""
+        with self._lock:
+            if self._is_stopping or self._is_overdue():
+                return False
+            self._pool.pending.add(login := Pending(self._clock.tick_ns, is_fresh=True))
+        self._start(partial(self._serve, login, lambda: session))
+        return True
+
+    def _serve(self, login: Pending, log_in: Callable[[], Session]) -> None:
         """Open a connection, and write on it for as long as it belongs in the pool."""
         pending = login
         inbox = Inbox()
         session = None
         try:
-            session = self._probe.connect_as_application()
+            session = log_in()
             with self._lock:
                 self.logins.add(session.server)
                 self._admit(login, session.server)
@@ -182,6 +224,10 @@ class Writers:
             if error.symptom is not Symptom.READ_ONLY or self._probe.follows_leader:
                 raise
             return self._keep_rejected(pending, error, inbox)
+        if pending.sought and not (
+            session.server == pending.server and _has(session, pending.sought)
+        ):
+            pending.sought = 0
         with self._lock:
             # If a pooler has chosen another server, that shows where the address leads now.
             # A server that accepts writes again was promoted, and is not in a split brain.
@@ -225,7 +271,16 @@ class Writers:
             write = Pending(self._clock.tick_ns, is_fresh=False, rejected_ns=connection.rejected_ns)
             self._pool.pending.add(write)
             self._mark_sent(write, connection.server)
+            if connection.server == self.tracker.server:
+                write.sought = self._next_sought()
             connection.inbox.put(write)
+
+    def _next_sought(self) -> int:
+        sought, now_ns = self.tracker.sought, self._clock.tick_ns
+        if sought is None or sought.is_overdue(now_ns) or now_ns - self._sought_ns < PROBE_NS:
+            return 0
+        self._sought_ns = now_ns
+        return sought.number
 
     def _is_down(self, at_ns: int) -> bool:
         return self.tracker.is_down(at_ns - self._clock.paused_ns)
@@ -259,7 +314,9 @@ class Writers:
     def _belongs_in_pool(self, server: str, pending: Pending) -> bool:
         outage = self.tracker.replaced.get(server)
         if outage and (
-            pending.is_fresh or self._clock.tick_ns - outage.switched_ns > MAX_SPLIT_BRAIN_NS
+            pending.is_fresh
+            or outage.is_shared
+            or self._clock.tick_ns - outage.switched_ns > MAX_SPLIT_BRAIN_NS
         ):
             return False
         return not self._is_stopping and self._pool.has_room(server)

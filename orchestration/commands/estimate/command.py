@@ -85,7 +85,8 @@ def run(
         if estimate.flushes < SAMPLES_NEEDED["p99"]:
             advice = _longer_run(command, estimate.flushes, estimate.measured_s, "p99")
             console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
-    _save(observed, out or DEFAULT_OUT)
+    # The terminal has shown these warnings with the state, which the report and the memo lack.
+    _save(replace(observed, notes=[*observed.notes, *state.warnings()]), out or DEFAULT_OUT)
     return ExitCode.UNKNOWN if is_changed else ExitCode.OK
 
 

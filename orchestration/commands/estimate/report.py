@@ -20,7 +20,8 @@ class EstimateRun(RunHeader, kw_only=True):
     """``manifest.json``, which holds the whole run.
 
     Attributes:
-        quorum_in_force: as in `ReplicationState`, like ``notes``.
+        quorum_in_force: as in `ReplicationState`.
+        notes: the notes and the warnings of that state.
         assumed: the settings to which the estimate applies.
     """
 
@@ -73,7 +74,7 @@ def document(run: EstimateRun, estimate: Prices) -> Document:
                 words("usually last", [last for _, _, last in rows], rank=1),
             ]
         ),
-        warnings=[Caution(text) for text in (*run.notes, *estimate.warnings)],
+        warnings=[Caution(literal(text)) for text in (*run.notes, *estimate.warnings)],
     )
 
 

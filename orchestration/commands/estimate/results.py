@@ -123,11 +123,14 @@ class Wait(msgspec.Struct, frozen=True, kw_only=True):
     """How long commits wait, for one standby or for k of them.
 
     Attributes:
-        hangs: Whether commits would block indefinitely, because acknowledgments are missing.
-        wait_ms: Mean, p50, p95, p99 and maximum; None if commits block, or if there were too few.
-        waiting_mean: The mean number of commits that wait at the same time. At k=0, promoting a
+        hangs: Whether commits would block, because too few standbys acknowledge them.
+        wait_ms: The latency that is added to a commit: ``mean``, ``p50``, ``p95``, ``p99`` and
+            ``max``. A value is None if commits would block, or if there were too few flushes for
+            it.
+        waiting_mean: The mean number of commits that were not yet acknowledged. At k=0, promoting a
             standby loses those that wait for it, and any failover loses those that wait for k=1.
-        waiting_most: The largest such number during the observation; not a bound for other times.
+        waiting_most: The largest such number that was observed. Neither number is a limit on what a
+            failover can lose.
     """
 
     hangs: bool
@@ -144,9 +147,10 @@ class EstimatedCost(Wait, frozen=True, kw_only=True):
     """The latency that a write quorum would add.
 
     Attributes:
-        last: The standby that is most often the k-th to acknowledge.
-        last_share: The fraction of commits for which it is.
-        commits_per_s_per_client: The maximum commit rate of a single client, or of a single row.
+        last: The standby that most often completes the quorum.
+        last_share: The fraction of flushes for which it does.
+        commits_per_s_per_client: The highest commit rate of one client, or of one row. It is 0 if
+            commits would block.
     """
 
     k: int
@@ -159,14 +163,18 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     """The latency that each write quorum would add.
 
     Attributes:
-        ack: The acknowledgment level: what a standby does before it acknowledges a commit.
-        commits: The write transactions that ended during the observation.
-        flushes: The WAL flushes whose waits were timed; those within a millisecond count once.
-        lock_wait_share: The fraction of samples with a session waiting for a row lock; None without
-            samples.
-        warnings: Sentences on row contention, and on clients that commit asynchronously.
+        sentence: The headline.
+        ack: The acknowledgment level that the waits apply to: what a standby does before it
+            acknowledges a commit.
+        measured_s: How long commits were counted.
+        commits: The write transactions in that time, including subtransactions and rollbacks.
+        flushes: The WAL flushes whose waits were timed. Flushes between two polls count once.
+        lock_wait_share: The fraction of samples in which a session waited for a row lock, or None
+            without samples.
+        warnings: Sentences on contention for rows, and on clients that commit asynchronously.
         leader_url: The server that was observed.
-        state: Its settings and standbys at the end, with the fields of the engine's `State`.
+        state: Its settings and standbys at the end, with the fields of the primary's state.
+        quorums: One for each k from 1.
     """
 
     schema: int = 1

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 import msgspec
+from msgspec.structs import replace
 from rich.console import Console
 
 from orchestration.commands.drill import cleanup, table
@@ -18,7 +19,7 @@ from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.commands.rehearsal.faults import Deployment, port_of
 from orchestration.commands.rehearsal.records import APP_LOG, FAULT_FILE, FaultRecord, RehearsalPlan
 from orchestration.commands.rehearsal.watch import Watch
-from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault
+from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault, cluster_for
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.probe import Probe, probe_class
 from orchestration.engines.interface.registry import find
@@ -90,6 +91,10 @@ def _describe(plan: RehearsalPlan, spec: ClusterSpec) -> str:
     )
 
 
+def _store(record: FaultRecord, folder: Path) -> None:
+    replace_file(folder / FAULT_FILE, to_json(record))
+
+
 @dataclass(frozen=True, slots=True)
 class _Rehearsal:
     plan: RehearsalPlan
@@ -106,16 +111,15 @@ class _Rehearsal:
         for number, fault in enumerate(faults, 1):
             self.say(f"Fault {number} of {len(faults)}: {fault}")
             folder = records.folder_of(self.folder.path, fault)
-            with self._deploy(folder) as deployment:
-                record = self._measure(fault, deployment, folder)
-                replace_file(folder / FAULT_FILE, to_json(record))
+            with self._deploy(cluster_for(fault, self.spec), folder) as deployment:
+                self._measure(fault, deployment, folder)
             result = results.fault_result(records.read(self.folder.path), fault)
             self.say(f"  Application downtime: {plain(sentences.application_downtime(result))}")
             if result.writes:
                 self.say(f"  Application's writes: {write_sentences.outcome(result)}")
 
     @contextmanager
-    def _deploy(self, folder: Path) -> Iterator[Deployment]:
+    def _deploy(self, spec: ClusterSpec, folder: Path) -> Iterator[Deployment]:
         context = ClusterContext(
             log_dir=folder / "nodes",
             data_dir=self.folder.make_node_data(),
@@ -124,7 +128,7 @@ class _Rehearsal:
             held=self.guard.held,
             say=print_problem,
         )
-        with open_cluster(self.spec, context) as started:
+        with open_cluster(spec, context) as started:
             if self.plan.workload.init:
                 cast("RunsScripts", started).run_script(Path(self.plan.workload.init))
             cluster = for_failovers(started)
@@ -134,7 +138,7 @@ class _Rehearsal:
             with StableAddress(port, subscription) as address, StableAddress(port) as probe_address:
                 yield Deployment(cluster, address, probe_address)
 
-    def _measure(self, fault: Fault, deployment: Deployment, folder: Path) -> FaultRecord:
+    def _measure(self, fault: Fault, deployment: Deployment, folder: Path) -> None:
         with running_application(
             self.plan.app,
             host=self.plan.workload.host,
@@ -157,12 +161,13 @@ class _Rehearsal:
                     load=cast("Application", monitor.application),
                 )
                 record = watch.observe(fault)
-            exit_code = app.exit_code
+            record = replace(record, app_exit_code=app.exit_code)
             cleanup.finish(probe, run)
+            _store(replace(record, writes=writes.before_search(run)), folder)
             # The load has ended, but the application may still be working through a queue.
-            patience_s = self.plan.timeout_s if exit_code is None else 0.0
+            patience_s = self.plan.timeout_s if record.app_exit_code is None else 0.0
             checked = writes.check(run, deployment.servers.dump, patience_s)
-        return msgspec.structs.replace(record, app_exit_code=exit_code, writes=checked)
+            _store(replace(record, writes=checked), folder)
 
     @contextmanager
     def _uninterrupted(self, manager: AbstractContextManager[T]) -> Iterator[T]:

@@ -22,10 +22,18 @@ FAULT_FILE: Final = "fault.json"
 APP_LOG: Final = "app.log"
 LINGER_S: Final = 8.0
 
-Obstacle = Literal["short", "repeated", "too-few", "not-kept"]
+Obstacle = Literal["short", "repeated", "too-few", "not-kept", "not-searched"]
 
 
 class RehearsalPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings of a rehearsal.
+
+    Attributes:
+        app: the application's command.
+        workload, users, spawn_rate, rate_per_s, settle_s, timeout_s, requirements: as for a drill.
+        fault_s: the planned length of each fault.
+    """
+
     app: str
     workload: CustomWorkload
     k: int
@@ -40,7 +48,11 @@ class RehearsalPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RehearsalManifest(RunHeader, kw_only=True):
-    """``unsupported`` has the planned faults that the run's machine could not cause."""
+    """``manifest.json`` of a rehearsal.
+
+    Attributes:
+        unsupported: the planned faults that the run's machine could not cause.
+    """
 
     clusters: Annotated[list[ClusterSpec], msgspec.Meta(min_length=1)]
     plan: RehearsalPlan
@@ -48,14 +60,13 @@ class RehearsalManifest(RunHeader, kw_only=True):
 
 
 class Connections(msgspec.Struct, frozen=True, kw_only=True):
-    """The application's connections to the stable address.
+    """The application's connections to the stable address. `LINGER_S` defines ``lingering``.
 
     Attributes:
-        before: how many were open when the fault began.
-        during: how many were open just before it ended.
+        before, during: how many were open when the fault began, and just before it ended.
         new: how many were opened after it.
-        lingering: how many still led to a read-only or dead server `LINGER_S` after it.
-        stranded: how many did so at the end of the drill.
+        lingering, stranded: how many led to a read-only or dead server 8 s after it (0 if the drill
+            had ended), and at the end of the drill.
     """
 
     before: int
@@ -66,12 +77,17 @@ class Connections(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
-    """The acknowledged requests of one kind that named a stored value. A count is None if unknown.
+    """The acknowledged requests of one kind that named a stored value.
 
     Attributes:
-        met_fault: how many of them ran during the fault, or in the second before it.
-        tables: those that lack the lost values, or have the duplicates.
-        found_in: other tables that do have a lost value, such as a queue.
+        request: the kind of request.
+        acknowledged, met_fault: its successes, and those of them that ran during the fault or in
+            the second before it.
+        obstacle: why they were not checked, or None if they were.
+        lost, duplicates: the counts, which are None if unknown.
+        lost_values, duplicated_values: up to three values of each.
+        tables, found_in: the tables that lack or duplicate values, and other tables that do have a
+            lost value, such as a queue.
     """
 
     request: str
@@ -90,10 +106,10 @@ class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
     """`FAULT_FILE`, which is written once the fault's drill is complete.
 
     Attributes:
-        exited_processes: the command lines of those that are gone without a replacement.
-        rejected_writes: how many the read-only server rejected in the last ``settle_s``.
-        has_stopped_listening: whether the application listened for notifications before the fault,
-            but not on the new leader.
+        connections, app_exit_code, exited_processes, rejected_writes, has_stopped_listening,
+            canceled_commits, writes: as in the fault's result.
+        settled_ns: when the wait for the requests ended with their recovery, or None. Later
+            requests count only for ``writes``.
     """
 
     drill: DrillManifest
@@ -103,6 +119,7 @@ class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
     rejected_writes: int = 0
     has_stopped_listening: bool = False
     canceled_commits: int = 0
+    settled_ns: int | None = None
     writes: list[CheckedWrites] = []
 
 

@@ -19,6 +19,7 @@ from orchestration.config.limits import format_duration
 from orchestration.config.rehearsal import MEANINGS
 from orchestration.engines.interface.registry import find
 from orchestration.errors import OF_VERDICT, ExitCode
+from orchestration.installation import manual_folder
 from orchestration.report import junit, sections
 from orchestration.report.document import (
     Block,
@@ -113,9 +114,8 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
     elif kinds and not any(fault.writes for fault in summary.faults):
         yield Caution("The application's writes were not checked.", write_sentences.HOW_TO_CHECK)
     if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
-        yield Caution(
-            "`docs/reference/pools.md` has tested settings for common drivers.", mark="Fixes:"
-        )
+        page = code(str(manual_folder() / "reference" / "pools.md"))
+        yield Caution(f"{page} has tested settings for common drivers.", mark="Fixes:")
 
 
 def _limits(fault: FaultResult) -> Iterator[Caution]:

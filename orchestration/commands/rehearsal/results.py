@@ -27,7 +27,7 @@ from orchestration.commands.rehearsal.summary import (
 )
 from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault
 from orchestration.config.requirements import Requirement
-from orchestration.load.contract.request_log import Line, Response
+from orchestration.load.contract.request_log import Line, Response, Waiting
 from orchestration.text import count
 
 # Only this much of the baseline says how long a read takes, since the first ones are slow.
@@ -85,7 +85,7 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
         return FaultResult(fault=fault, outcome="not-tested", requirements=untested)
     record = run.records[fault]
     drill_run = drill_of(run, fault)
-    drill = drill_results.summarise(drill_run, suspects_writes=False)
+    drill = drill_results.summarise(drill_run, suspects_writes=False, settled_ns=record.settled_ns)
     outage = max(drill.outages, key=lambda outage: outage.downtime_s, default=None)
     result = FaultResult(
         fault=fault,
@@ -106,10 +106,11 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
     if outage:
         start_ns, end_ns = round(outage.start_s * NS_PER_S), round(outage.end_s * NS_PER_S)
         result = replace(result, waited_s=round(drill.duration_s - outage.end_s, 3))
-        if fault != "one-standby":
+        has_spare_follower = run.manifest.clusters[0].followers > run.manifest.plan.k
+        if fault != "one-standby" or not has_spare_follower:
             result = _with_early_writes(result, drill_run, start_ns, end_ns)
         if fault not in FAILOVERS:
-            reads, after_s = judge_reads(drill_run.requests(), start_ns, end_ns)
+            reads, after_s = judge_reads(writes.judged_requests(drill_run), start_ns, end_ns)
             result = replace(result, reads=reads, reads_stopped_after_s=after_s)
     result = replace(result, doubts=[*drill.doubts, *_doubts(result, record)])
     result = replace(result, outcome=_outcome(result))
@@ -153,6 +154,8 @@ def _doubts(result: FaultResult, record: FaultRecord) -> Iterator[str]:
         yield f"the application acknowledged {number} while the database could not commit"
     if result.fault == "dead-host" and not record.connections.before:
         yield "no connection was open when the host went silent"
+    if any(kind.obstacle == "not-searched" for kind in result.writes):
+        yield "the application's writes were not checked"
 
 
 def _outcome(result: FaultResult) -> Outcome:
@@ -206,7 +209,7 @@ def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Read
     usual_ns = defaultdict[str, int](int)
     worked_ns: dict[str, int] = {}
     troubled: list[Response] = []
-    reads = (line for line in lines if isinstance(line, Response) and is_read(line.name))
+    reads = (line for line in _with_unanswered(lines, start_ns) if is_read(line.name))
     for line in reads:
         kind = without_ids(line.name)
         waited_ns = min(line.end_ns, end_ns) - line.start_ns
@@ -231,6 +234,22 @@ def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Read
     if not troubled and max(worked_ns.values(), default=0) > (start_ns + end_ns) / 2:
         return "continued", None
     return "unknown", None
+
+
+def _with_unanswered(lines: Iterable[Line], start_ns: int) -> Iterator[Response]:
+    """Yield the responses, and then the requests that were still waiting at the end of the log.
+
+    One from before ``start_ns`` is left out, because it may be endless, like a stream of events.
+    """
+    last = Waiting(0, {})
+    for line in lines:
+        if isinstance(line, Response):
+            yield line
+        else:
+            last = line
+    for name, sent_ns in last.since_ns.items():
+        if sent_ns >= start_ns:
+            yield Response(name, sent_ns, last.end_ns)
 
 
 def _diagnose(result: FaultResult, connections: Connections) -> Diagnosis | None:

@@ -40,13 +40,13 @@ def headline(faults: Sequence[FaultResult]) -> str:
 
 def _recovery(faults: Sequence[FaultResult]) -> str:
     total = count(len(faults), "fault")
-    if failed := sum(fault.has_failed for fault in faults):
-        return f"The application did not recover from {failed} of {total}."
     undecided = [fault.fault for fault in faults if fault.is_undecided]
     if len(undecided) == len(faults):
         return "The rehearsal is inconclusive."
-    recovered = f"The application recovered from {len(faults) - len(undecided)} of {total}."
-    return f"{recovered} There is no result for {series(undecided)}." if undecided else recovered
+    text = f"The application recovered from {len(faults) - len(undecided)} of {total}."
+    if failed := sum(fault.has_failed for fault in faults):
+        text = f"The application did not recover from {failed} of {total}."
+    return f"{text} There is no result for {series(undecided)}." if undecided else text
 
 
 def database_downtime(result: FaultResult) -> str:
@@ -67,7 +67,9 @@ def application_downtime(result: FaultResult) -> str:
         within = f" within {result.waited_s:.0f} s" if result.waited_s else ""
         return f"did not recover{within}: {_remaining_trouble(result)}"
     if app is None or result.outcome == "inconclusive":
-        return f"inconclusive{_READS[result.reads]}"
+        least_s = app.downtime_at_least_s if app and not app.is_recovered else 0
+        seen = f" (at least {seconds(least_s)})" if least_s else ""
+        return f"inconclusive{seen}{_READS[result.reads]}"
     return _duration(app) + _READS[result.reads]
 
 
@@ -79,7 +81,7 @@ def _duration(app: ApplicationResult) -> str:
     if most_s is not None and not (app.downtime_s or app.errors):
         return f"none seen (at most {seconds(most_s)})"
     is_one_gap = app.kinds[0].is_frequent and not any(kind.relapses for kind in app.kinds)
-    if most_s is None or not app.downtime_s or not is_one_gap:
+    if most_s is None or not app.kinds[0].downtime_s or not is_one_gap:
         return application_sentences.downtime(app)
     if most_s - app.downtime_s > application_sentences.NOTICEABLE_S:
         return f"{seconds(app.downtime_s)} (at most {seconds(most_s)})"
@@ -150,7 +152,9 @@ def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) 
                 f"Reads stopped after {seconds(result.reads_stopped_after_s or 0)}, with "
                 f"{count(seen.during, 'connection')} open."
             )
-            remedy = "Waiting commits probably held all connections or workers."
+            remedy = (
+                "Either waiting commits held all connections or workers, or the reads write too."
+            )
         case _:
             cause = "No connection stayed on an old server."
             remedy = f"Look for the cause in {code(log)}."

@@ -26,13 +26,32 @@ Diagnosis = Literal[
 
 
 class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
-    """``reads`` is None unless commits were blocked on a running leader.
+    """The result of one planned fault.
 
     Attributes:
+        downtime_s: the database's downtime: 0 without an outage, and None if the fault was not
+            tested.
+        app_downtime_s: the application's downtime, or None unless it recovered.
+            ``drill.application`` has the interval.
+        reads: what reads did while commits were blocked. It is None unless frozen standbys caused
+            an outage.
+        reads_stopped_after_s: how long after the start of that outage they stopped.
+        lost, requirements: as for a drill.
+        app_exit_code: None unless the application exited.
+        app_lost, app_duplicates: the sums over ``writes``, or None if none could be counted.
+        writes: one per kind of request that names stored values.
         waited_s: for how long the application was watched after the outage.
-        unproven_writes: how many were acknowledged while the database could not commit, and were
-            not looked up in it.
-        exempt_writes: how many more of those the locustfile accepted with ``catch_response``.
+        exited_processes: the command lines of processes that exited and were not replaced.
+        rejected_writes: the writes that the read-only server rejected in the last ``settle_s``.
+        has_stopped_listening: whether the application had sent ``LISTEN`` before the fault, but not
+            to the new primary.
+        canceled_commits: on PostgreSQL, the commits that were canceled while they waited for the
+            quorum.
+        unproven_writes, exempt_writes: the writes that were acknowledged while the database could
+            not commit, and were not searched for: without and with ``catch_response``.
+        doubts: the reasons for an inconclusive outcome, in words.
+        drill: the whole summary of this fault's drill. It does not cover the application's stored
+            values.
     """
 
     fault: Fault
@@ -96,6 +115,17 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RehearsalSummary(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of a rehearsal; written as ``summary.json``.
+
+    Attributes:
+        run, sentence, result, status: as for a drill.
+        verdict: ``violated`` if writes were lost or duplicated, and ``breached`` if the application
+            did not recover, or a requirement was not met.
+        engine, followers, k: of the local cluster.
+        app, workload, users, fault_s: as in the manifest's ``plan``.
+        faults: one per planned fault.
+    """
+
     schema: int = SCHEMA
     run: str
     sentence: str

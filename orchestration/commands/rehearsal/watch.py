@@ -77,11 +77,7 @@ class Watch:
         except QuorumeterError as problem:
             hint = "" if address.accepted else "The application has not connected to DATABASE_URL. "
             raise ApplicationError(f"{problem} {hint}{self.app.last_lines()}") from problem
-        if self._has_exited():
-            raise ApplicationError(
-                f"The application exited with code {self.app.exit_code} before the fault. "
-                + self.app.last_lines()
-            )
+        self._check_is_running()
         if is_unused():
             raise self.app.unused_database_error()
         if not is_in_time:
@@ -89,6 +85,13 @@ class Watch:
                 f"The application answered too few requests in time. {self.app.last_lines()}"
             )
         self._check_writes_work()
+
+    def _check_is_running(self) -> None:
+        if self._has_exited():
+            raise ApplicationError(
+                f"The application exited with code {self.app.exit_code} before the fault. "
+                + self.app.last_lines()
+            )
 
     def _writes(self) -> list[Response]:
         lines = self.run.requests()
@@ -127,6 +130,7 @@ class Watch:
         signs = Signs(self.deployment, self.app, commands_at_start, self.plan.settle_s)
         if fault in FAILOVERS:
             self._await_query()
+        self._check_is_running()  # the waits since the baseline can take half a minute
         before = address.open_connections()
         start_ns = monitor.now_ns()
         end_s = time.monotonic() + self.plan.fault_s
@@ -153,6 +157,7 @@ class Watch:
             rejected_writes=signs.rejected_writes,
             has_stopped_listening=signs.has_stopped_listening,
             canceled_commits=self.deployment.servers.canceled_commits(),
+            settled_ns=self.load.settled_ns,
         )
 
     def _wait_for_recovery(self, signs: Signs) -> int:

@@ -24,6 +24,7 @@ _OBSTACLES: Final[Mapping[Obstacle, Caution]] = {
         "Name a value that the application stores as it is, in a replicated table, and never "
         "deletes.",
     ),
+    "not-searched": Caution("the search of the database did not finish"),
 }
 
 

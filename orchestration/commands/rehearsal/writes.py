@@ -13,18 +13,18 @@ Only the application does that, by deleting or overwriting. In this example, ``x
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from orchestration.commands.drill.baseline import REDIRECTED
 from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
 from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.commands.rehearsal.records import CheckedWrites, Obstacle
 from orchestration.commands.rehearsal.search import MIN_CORE, Found, core_of, search
-from orchestration.load.contract.request_log import Response
+from orchestration.load.contract.request_log import Line, Response
 
 MIN_CONTROLS: Final = 5
 # Concurrent writes can commit in another order than that of their responses.
@@ -51,13 +51,22 @@ class _Place(NamedTuple):
         return self.usual_rows is not None and self.rows[value] > self.usual_rows
 
 
-def successes(run: DrillRun) -> Iterator[Response]:
-    """Yield the requests that the drill counts as successes, each named after its kind."""
+def judged_requests(run: DrillRun) -> Iterator[Line]:
+    """Yield the log. Each response is named after its kind, and has an error if it is a failure."""
     kinds = Kinds(run.requests())
     recovery = Recovery(kinds, [], run.trigger_ns(), run.manifest.plan.settle_s)
     for line in attribute_exceptions(run.requests()):
-        if not recovery.add(line) and isinstance(line, Response):
-            yield replace(line, name=kinds.kind_of(line.name))
+        has_failed = recovery.add(line)
+        if isinstance(line, Response):
+            error = (line.error or REDIRECTED) if has_failed else ""
+            yield replace(line, name=kinds.kind_of(line.name), error=error)
+        else:
+            yield line
+
+
+def successes(run: DrillRun) -> Iterator[Response]:
+    """Yield the requests that the drill counts as successes, each named after its kind."""
+    return (line for line in judged_requests(run) if isinstance(line, Response) and not line.error)
 
 
 def has_controls(run: DrillRun) -> bool:
@@ -75,6 +84,12 @@ def _named_writes(run: DrillRun) -> dict[str, list[Response]]:
 
 def _are_enough(before: Sequence[Response]) -> bool:
     return len(_older_than_last(before, before)) >= MIN_CONTROLS
+
+
+def before_search(run: DrillRun) -> list[CheckedWrites]:
+    """Return the results that stand if `check` fails or is interrupted."""
+    (fault,) = run.events(Round)
+    return [judge(writes, {}, fault, "not-searched") for writes in _named_writes(run).values()]
 
 
 def check(
@@ -98,13 +113,15 @@ def check(
 
 def find_obstacles(by_kind: Mapping[str, Sequence[Response]]) -> dict[str, Obstacle]:
     """Return the kinds whose values could be found although their writes were lost."""
-    cores = sorted((core_of(write.stored), kind) for kind in by_kind for write in by_kind[kind])
+    cores = [(core_of(write.stored), kind) for kind in by_kind for write in by_kind[kind]]
     obstacles: dict[str, Obstacle] = {kind: "short" for core, kind in cores if len(core) < MIN_CORE}
-    long_cores = [(core, kind) for core, kind in cores if len(core) >= MIN_CORE]
-    for (core, kind), (following, its_kind) in pairwise(long_cores):
-        if following.startswith(core):
+    # A core can occur anywhere in another value, as that of "2-x" does in "12-x".
+    values = (write.stored.replace("\n", " ") for writes in by_kind.values() for write in writes)
+    long_cores = {core.decode() for core, _ in cores if len(core) >= MIN_CORE}
+    rows = search(long_cores, [("", "\n".join(values).encode())]).get("", Counter())
+    for core, kind in cores:
+        if rows[core.decode()] > 1:
             obstacles.setdefault(kind, "repeated")
-            obstacles.setdefault(its_kind, "repeated")
     return obstacles
 
 

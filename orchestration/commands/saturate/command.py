@@ -21,7 +21,6 @@ from orchestration.runner.benchmark import begin, resolve, run_benchmark
 from orchestration.runner.output import print_plan
 from orchestration.runner.progress import announcement
 from orchestration.runs.folder import SATURATE
-from orchestration.runs.records import TrialRow
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_problem
 from orchestration.text import count, exact, ms
@@ -34,6 +33,7 @@ if TYPE_CHECKING:
     from orchestration.config.request import SweepRequest
     from orchestration.runner.measurement import Measurement
     from orchestration.runner.output import OutputOptions
+    from orchestration.runs.records import TrialRow
 
 
 # The announcement estimates how long it takes to find this rate, as an example.
@@ -99,6 +99,7 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
     longest_s = _duration_s(scenario, goal, confirming=most)
     plan = {
         "scenario": scenario.as_dict(),
+        "clusters": msgspec.to_builtins(scenario.clusters()),
         "saturation": msgspec.to_builtins(goal),
         "most_trials": most * len(goal.quorums),
         "longest_duration_s": round(longest_s, 1),
@@ -193,7 +194,7 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
         rate_per_s=rate_per_s,
         duration_s=goal.search_duration_s(scenario, rate_per_s) if is_search else None,
     )
-    row = msgspec.convert(measurement.measure(trial), TrialRow)
+    row = measurement.measure(trial)
     measurement.check_leader()
     answer = check_slo(row, goal.threshold)
     attempts.append(Attempt(step.rung, step.purpose, answer))

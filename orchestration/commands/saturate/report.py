@@ -99,6 +99,10 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
         for reason in dict.fromkeys(result.reason for result in results if result.reason):
             quorums = format_quorums(result.k for result in results if result.reason == reason)
             yield Caution(f"There is no result for k={quorums}, because {literal(reason)}.")
+    for result in results:
+        if result.found == "at-least" and not result.limited_by:
+            limit = saturate_results.describe_search_limit(result)
+            yield Caution(f"k={result.k}: the rate is a lower bound, because {limit}.")
     # These come last, because their remedy follows them.
     for limit, cause in LIMITS.items():
         if ks := format_quorums(result.k for result in results if result.limited_by == limit):

@@ -42,7 +42,18 @@ Bound = Literal["exact", "at-least", "at-most"]
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
-    """One rate that was tried at one k, and what its trials measured."""
+    """One rate that was tried at one k, and what its trials measured.
+
+    Attributes:
+        rate: offered requests per second.
+        achieved_rate: successful requests per second.
+        answer: ``met``, ``missed``, ``generator-bound`` (the load generator was too slow) or
+            ``void`` (the trials do not count).
+        trials: the number of trials.
+        status, reason: as in a trial.
+        errors: failed requests, by error code.
+        store_cpu_us, busy, response_ms: as in a trial, but medians over trials.
+    """
 
     rate: float
     achieved_rate: float | None
@@ -57,6 +68,24 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The maximum throughput at one k.
+
+    Attributes:
+        found: ``at-least`` if the store was not the limit, and ``none`` if even the lowest rate
+            missed the SLO.
+        rate: the highest rate that met the SLO.
+        point: the measurements at that rate.
+        share: that rate as a fraction of the rate of the smallest k.
+        share_is: whether that fraction is exact or a bound; None if both rates are lower bounds.
+        next_rate: the lowest rate that missed the SLO.
+        next_because: why it did.
+        ended_by: the component that reached its limit.
+        confirmed: the number of confirmation trials that met the SLO, and their total.
+        trials: the number of trials at this k.
+        reason: why the result is unknown.
+        points: one per tested rate.
+    """
+
     k: int
     found: SearchOutcome
     rate: float | None
@@ -93,6 +122,17 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The results of a search; written as ``saturation.json``.
 
     Reports show the `headline`. The `sentence` has the form that released programs split at "; ".
+
+    Attributes:
+        run, engine, followers, seed, ack, status, trials_done, missing, sentence, headline: as in a
+            sweep's ``summary.json``.
+        workload, operation: the workload, and the operation whose latency was checked.
+        verdict: ``violated`` if replicas differ, and ``unknown`` if no k has a result.
+        objective, quantity: the SLO and its statistic, for example ``p99 < 50ms`` and ``p99``.
+        limit_ms: its limit, for example 50.
+        precision: the relative difference between neighboring rates.
+        results: one per k.
+        unit: only for a custom workload: what the rates count, ``request`` or ``transaction``.
     """
 
     schema: int = SCHEMA
@@ -115,7 +155,6 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     headline: str
     results: list[QuorumResult]
     unit: str | msgspec.UnsetType = msgspec.UNSET
-    """What the rates of a custom workload count: "request" or "transaction"."""
 
     @property
     def rate_unit(self) -> str:
@@ -146,7 +185,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         ack=manifest.ack,
         workload=manifest.settings.workload,
         operation=run.rows[0].operation if run.rows else WRITE,
-        verdict=_verdict(run.rows, results),
+        verdict=_verdict(run, results),
         status=manifest.status,
         objective=goal.objective,
         quantity=goal.threshold.quantity,
@@ -234,20 +273,23 @@ def _median(values: Iterable[float | None]) -> float | None:
 def _with_shares(results: Sequence[QuorumResult]) -> list[QuorumResult]:
     """Add each ``share``: 0.7 if a k sustains 700/s and the smallest k 1,000/s."""
     base, *others = results
-    bounds: dict[tuple[SearchOutcome, SearchOutcome], Bound] = {
-        ("sustained", "sustained"): "exact",
-        ("at-least", "sustained"): "at-least",
-        ("sustained", "at-least"): "at-most",
-    }
+    comparable = {("sustained", "sustained"), ("at-least", "sustained"), ("sustained", "at-least")}
     return [
         base,
         *(
-            replace(other, share=other.rate / base.rate, share_is=bounds[other.found, base.found])
-            if (other.found, base.found) in bounds and other.rate and base.rate
+            replace(other, share=other.rate / base.rate, share_is=_bound_of(other, base))
+            if (other.found, base.found) in comparable and other.rate and base.rate
             else other
             for other in others
         ),
     ]
+
+
+def _bound_of(result: QuorumResult, base: QuorumResult) -> Bound | None:
+    """Return how the true ratio of two rates relates to the measured one, if that is known."""
+    if _is_lower_bound(result):
+        return None if _is_lower_bound(base) else "at-least"
+    return "at-most" if _is_lower_bound(base) else "exact"
 
 
 def effect_on_rate(result: QuorumResult, base: QuorumResult) -> Effect:
@@ -258,8 +300,8 @@ def effect_on_rate(result: QuorumResult, base: QuorumResult) -> Effect:
     return effect_of([-step, step] if result.rate == base.rate else [result.rate - base.rate])
 
 
-def _verdict(rows: Sequence[TrialRow], results: Sequence[QuorumResult]) -> RunVerdict:
-    if any(row.parity.status == "mismatch" for row in rows):
+def _verdict(run: Run, results: Sequence[QuorumResult]) -> RunVerdict:
+    if run.has_mismatch:
         return "violated"
     return "valid" if any(result.found != "unknown" for result in results) else "unknown"
 
@@ -406,7 +448,7 @@ def _is_lower_bound(result: QuorumResult) -> bool:
 def _headline(summary: SaturationSummary) -> str:
     result = _subject(summary)
     base = summary.results[0]
-    if result is None or result.share_is != "exact" or result.limited_by or base.limited_by:
+    if result is None or result.share_is != "exact":
         return f"{title(summary)}."
     if effect_on_rate(result, base) == "noisy":
         return f"{title(summary)}. To tell what k costs, pass --precision 5%."

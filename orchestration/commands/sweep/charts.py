@@ -22,7 +22,7 @@ from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, TICK_PERCENTS,
 from orchestration.report.marks import marked, point_style
 from orchestration.report.markup import spans
 from orchestration.report.sections import shortened
-from orchestration.text import count, exact, plural
+from orchestration.text import exact, plural
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -215,7 +215,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}
     if engine.axis == "size":
         label = "write quorum k"
-        names = {k: count(2 * k + 1, "member") for k in ks}
+        names = {k: wording.members(run.manifest, k) for k in ks}
     elif any(zones.values()) and len(ks) <= MANY_KS:
         label += ", and the zone of the last"
         names = zones | {0: "(none)"}

@@ -140,6 +140,9 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
             _describe_results(run, configuration, page_decimals(summary.configurations)),
         )
     yield from _unmeasured(run, summary)
+    if any(row.parity.status == "mismatch" for row in run.set_aside):
+        reason = Reason(Code.REPLICAS_DIFFER).describe(summary.engine)
+        yield Case("cells", "discarded trials", 0.0, "failure", "parity", reason)
     for outcome in summary.thresholds:
         fault: Fault | None = None
         if outcome.status != "passed":

@@ -84,7 +84,7 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     engine = wording.engine_of(run.manifest)
     labels = [f"k={main.k}"]
     if engine.axis == "size":
-        labels.append(f"{2 * main.k + 1} members")
+        labels.append(wording.members(run.manifest, main.k))
     if setting := engine.client_setting(main.k, main.ack):
         labels.append(setting)
     action = f"waiting for {count(main.k, engine.follower_noun)}"

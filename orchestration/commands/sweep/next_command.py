@@ -21,6 +21,7 @@ from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
+from orchestration.config.thresholds import parse_thresholds
 from orchestration.findings import causes, wording
 from orchestration.load.contract.passwords import has_password
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
@@ -86,8 +87,12 @@ def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, 
             return "with fewer users", {"--users": fewer[0]}
     elif lower := [rate for rate in RATE_CEILINGS if rate < (first.rate or math.inf)]:
         rate = min(lower[0], quiet_per_s)
-        if needs_p99 or run.manifest.settings.thresholds:
-            needed_s = P99_REQUESTS / rate
+        thresholds = parse_thresholds(run.manifest.settings.thresholds, "A threshold of the run")
+        if any(limit.quantity == "rate" and not limit.is_met_by(rate) for limit in thresholds):
+            return "", {}
+        if needs_p99 or thresholds:
+            headline_share = first.headline_ok / first.samples if first.headline_ok else 1.0
+            needed_s = P99_REQUESTS / (rate * headline_share)
         else:
             needed_s = duration_at(rate, (P99_REQUESTS, P95_REQUESTS))  # p95 if p99 takes too long
         duration_s = math.ceil(max(needed_s, first.duration_s))

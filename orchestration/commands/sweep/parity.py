@@ -37,7 +37,7 @@ def parity_line(run: Run) -> Judgement:
     # Later trials may have overwritten the keys that differed after a burn-in.
     if not any(row.parity.status == "mismatch" for row in trials):
         clauses.extend(_problems(run, run.set_aside, "mismatch", "discarded trial"))
-    if any(row.parity.status == "mismatch" for row in (*trials, *run.set_aside)):
+    if run.has_mismatch:
         tone = "bad"
     return Judgement("Parity", f"{'; '.join(clauses)}.", tone)
 

@@ -14,7 +14,6 @@ from orchestration.findings.foreseen import link_waits
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.pilot import probes_of, rates_of, run_pilot, strain_of
 from orchestration.runs.pilot import Pilot
-from orchestration.runs.records import TrialRow
 
 
 def measure_quickly(measurement: Measurement) -> None:
@@ -46,13 +45,15 @@ def _choose_rate(measurement: Measurement, pilot: Pilot) -> None:
     waits_ms = [wait.mean_ms for wait in link_waits(scenario)]
     added_ms = [wait_ms - waits_ms[0] for wait_ms in waits_ms[1:]]
     rows = [measurement.run(trial) for trial in trials]
-    strains = [strain_of(msgspec.convert(row, TrialRow), added_ms) for row in rows]
+    strains = [strain_of(row, added_ms) for row in rows]
     choice = decide(rates_of(scenario, pilot), len(trials), strains)
     if isinstance(choice, Choice):
         measurement.adopt(scenario, msgspec.structs.replace(pilot, rate_per_s=choice.rate_per_s))
         return
     for trial, row in zip(trials, rows, strict=True):
-        measurement.set_aside(replace(trial, attempt=BURN_IN), row | {"attempt": BURN_IN})
+        measurement.set_aside(
+            replace(trial, attempt=BURN_IN), msgspec.structs.replace(row, attempt=BURN_IN)
+        )
     measurement.check_leader()
     measurement.progress.say("The rate may be too high, so a pilot chooses it. This takes longer.")
     run_pilot(measurement, pilot)

@@ -55,11 +55,29 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """The results of a sweep; written as ``summary.json``.
 
     Attributes:
-        doubt: why even valid latencies do not show what ``main_k`` costs.
-        sentence: the whole conclusion: the headline, the guarantees and the next command.
-        headline: the measured result.
-        guarantees: paragraphs on the durability and availability at ``main_k``.
-        advice: the sentence that introduces ``next_command``, or replaces it.
+        run: ``<scenario>/<UTC timestamp>``.
+        engine: the engine's name. For the built-in store it is ``local``, ``compose`` or
+            ``attached``.
+        seed: the random seed.
+        ack: the acknowledgment level. It is ``memory and fsync`` if both were measured, and
+            ``mixed`` if the nodes differ.
+        verdict: ``violated`` if replicas differ, and ``unknown`` without a valid result.
+        doubt: why the sweep is inconclusive: even valid latencies do not show what ``main_k``
+            costs. Otherwise None.
+        result: the result of all thresholds: ``failed`` if one was breached, otherwise ``unknown``,
+            ``unclear`` or ``passed``. It is None without thresholds.
+        status: ``complete``, ``interrupted`` or ``failed``.
+        planned_trials: the number of planned trials.
+        trials_done: the number of finished trials.
+        missing: a description of the trials that did not run.
+        title, headline: the main result, in a short and a full form.
+        sentence: the headline, guarantees, advice and command in one text.
+        main_k: the k that the headline describes.
+        guarantees: sentences on the durability and availability of that k. The list is empty if
+            replicas differed, or the workload may not have waited.
+        advice: what to do about missing results. It introduces ``next_command``, or replaces it.
+        next_command: the command that would provide them, if there is one.
+        configurations: one per k and acknowledgment level.
     """
 
     schema: int = SCHEMA
@@ -89,7 +107,9 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 def summarise(run: Run) -> Summary:
     manifest, rows = run.manifest, run.rows
     configurations = configurations_of(rows, manifest.ack)
-    outcomes = evaluate_all(manifest.settings.thresholds, configurations, rows)
+    outcomes = evaluate_all(
+        manifest.settings.thresholds, configurations, rows, manifest.settings.quorums
+    )
     main = main_configuration(configurations, manifest)
     is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
     reported = [*map(_without_costs, configurations)] if is_hidden else configurations
@@ -100,7 +120,9 @@ def summarise(run: Run) -> Summary:
     if doubt := doubt_about_wait(rows):
         title = f"{wording.WAIT_DOUBTS[doubt].capitalize()}, so this run gives no guarantee"
         second = wording.CHECK_WAIT.capitalize()
-    verdict = _verdict(configurations, has_thresholds=bool(outcomes))
+    verdict = (
+        "violated" if run.has_mismatch else _verdict(configurations, has_thresholds=bool(outcomes))
+    )
     if verdict == "violated":
         title, second = "The replicas have different data, so this run gives no guarantee", title
     text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
@@ -162,8 +184,6 @@ def _doubt_about_cost(main: Configuration) -> Doubt | None:
 
 
 def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:
-    if any(configuration.parity == "mismatch" for configuration in configurations):
-        return "violated"
     if any(configuration.throughput for configuration in configurations):
         return "valid"
     # Thresholds ask about single values of k, which need no baseline.
@@ -218,6 +238,8 @@ def describe_exit_reason(summary: Summary) -> str:
         if configuration.parity == "mismatch"
     ]:
         return f"The replica check found different data at {listed(differing, among=keys)}."
+    if summary.verdict == "violated":
+        return "The replica check found different data after a discarded trial."
     for status in ("breached", "unknown", "unclear"):
         if outcomes := [outcome for outcome in summary.thresholds if outcome.status == status]:
             joint = ", measured " if status == "breached" else ": "

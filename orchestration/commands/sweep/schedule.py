@@ -17,15 +17,12 @@ from dataclasses import replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from orchestration.commands.sweep.quick import measure_quickly
 from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
 from orchestration.errors import QuorumeterError
 from orchestration.runner.pilot import run_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.reasons import Code
-from orchestration.runs.records import TrialRow
 from orchestration.text import count, series
 
 if TYPE_CHECKING:
@@ -33,6 +30,7 @@ if TYPE_CHECKING:
 
     from orchestration.config.scenario import PlannedTrial, Scenario
     from orchestration.runner.measurement import Measurement
+    from orchestration.runs.records import TrialRow
 
 MOST_REPEATS: Final = 2
 """The most times that one trial is repeated."""
@@ -66,7 +64,7 @@ def in_plan_order(measurement: Measurement) -> None:
                 row = measurement.run(trial)
                 measurement.set_aside(trial, row)
                 measurement.check_leader()
-                _check_workload_runs(scenario, msgspec.convert(row, TrialRow))
+                _check_workload_runs(scenario, row)
         for _, block in groupby(missing, key=lambda trial: trial.block):
             _measure_block(measurement, block, most_repeats)
 
@@ -89,10 +87,11 @@ def _check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
             f"The run was stopped, because every request of {name} failed in the burn-in trial: "
             f"{causes}."
         )
-    raise QuorumeterError(
-        f"The run was stopped, because {name} completed no request in the measured time of the "
-        "burn-in trial. Check that its tasks send requests, or pass a longer --duration."
-    )
+    if burn_in.duration_s == scenario.duration_s:  # otherwise a longer trial may yet see one
+        raise QuorumeterError(
+            f"The run was stopped, because {name} completed no request in the measured time of the "
+            "burn-in trial. Check that its tasks send requests, or pass a longer --duration."
+        )
 
 
 def _measure_block(
@@ -109,7 +108,7 @@ def _measure_block(
         repeats = measurement.repeats
         may_repeat = repeats[trial] < MOST_REPEATS and repeats.total() < most_repeats
         row = measurement.run(replace(trial, attempt=repeats[trial] + 1))
-        if may_repeat and is_distorted(msgspec.convert(row, TrialRow)):
+        if may_repeat and is_distorted(row):
             measurement.set_aside(trial, row)
             waiting.append(trial)
         else:

@@ -99,7 +99,8 @@ def serve(
         if custom and custom.kind == "locust" and target.keeps_running and not request.attach_url:
             # The application uses this very cluster, so a sweep must not start a new one.
             options, delay_option = ["--engine", engine.name, "--attach", cluster.leader_url], []
-        options += custom_options(custom, workload.init_file)
+        # --attach refuses --init, whose script has already run on that cluster.
+        options += custom_options(custom, None if "--attach" in options else workload.init_file)
         sweep = Sweep(options, delay_option, view.delays, engine.delay_models[0])
         model = PageModel(engine, sweep, custom.kind if custom else None)
         coordinator = PageCoordinator(

@@ -16,7 +16,12 @@ from orchestration.config.links import as_option
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.derived_status import status_of
 from orchestration.engines.base.local import TooFewError
-from orchestration.engines.base.node_actions import REPAIRS, apply_action
+from orchestration.engines.base.node_actions import (
+    REPAIRS,
+    apply_action,
+    kill_left_behind,
+    left_behind,
+)
 from orchestration.engines.interface.capabilities import (
     AdoptsQuorum,
     ForceRequiredError,
@@ -203,16 +208,22 @@ class Controller:
             raise ClusterError(promotion_refusal(name, str(refusal))) from refusal
 
     def _replace_leader(self, name: str, *, force: bool) -> Failover:
-        assert isinstance(self._cluster, Promotes)  # noqa: S101 - it was offered
         engine = self._engine
         frozen = {node.name for node in self._status.nodes if node.state == NodeState.FROZEN}
         try:
-            promotion = self._cluster.promote(engine.forced_rule if force else engine.default_rule)
+            promotion = self._promote_by(engine.forced_rule if force else engine.default_rule)
         except TooFewError as refusal:
             self._refused = Click("replace", name) if refusal.answering else None
             raise ClusterError(failover_refusal(refusal.answering, engine)) from refusal
         self._missed_failover |= {name, *frozen}
         return self._failover(promotion)
+
+    def _promote_by(self, rule: str) -> Promotion:
+        assert isinstance(self._cluster, Promotes)  # noqa: S101 - the callers have checked
+        status = self._refresh()
+        self._faulted.update(left_behind(status))
+        kill_left_behind(self._cluster, status)
+        return self._cluster.promote(rule)
 
     def _failover(self, promotion: Promotion) -> Failover:
         (name,) = (node.name for node in self._status.nodes if node.url == promotion.leader_url)
@@ -248,15 +259,17 @@ class Controller:
             )
 
     def _repair(self, state: NodeState) -> None:
-        status = self._refresh()
-        cluster = self._cluster
-        names = [node.name for node in status.nodes if node.state == state]
-        names = [name for name in names if name in self._faulted]
-        needs_leader = state == NodeState.KILLED and names and not status.can_start_nodes
+        cluster, names = self._cluster, self._faulted_in(state)
+        needs_leader = state == NodeState.KILLED and names and not self._status.can_start_nodes
         if needs_leader and isinstance(cluster, Promotes):
-            cluster.promote(self._engine.default_rule)
+            self._promote_by(self._engine.default_rule)
+            names = self._faulted_in(state)  # the promotion may have killed more
             print_note(
                 f"The {self._engine.leader_noun} was down, so {cluster.leader_url} was promoted."
             )
         for name in names:
             self._apply(REPAIRS[state], name)
+
+    def _faulted_in(self, state: NodeState) -> list[str]:
+        nodes = self._refresh().nodes
+        return [node.name for node in nodes if node.state == state and node.name in self._faulted]

@@ -34,13 +34,7 @@ def status_of(view: View, engine: Engine) -> Status:
             f"There is no {leader}, so writes fail.", {"Next step": _how_to_fail_over(view, engine)}
         )
     if view.leader.state == NodeState.PARTITIONED:
-        effect = "so writes fail" if k else "but still accepts writes"
-        risk = f"The writes that it acknowledges now will be lost if a {follower} is promoted."
-        notes = {} if k else {"Durability": risk}
-        return Status(
-            f"The {leader} is partitioned, {effect}.",
-            notes | {"Next step": _how_to_fail_over(view, engine)},
-        )
+        return _partitioned(view, engine, k, follower)
     restore = f"Bring {plural(follower)} back."
     if reachable < k:
         if "k" in view.choices and engine.can_lower_quorum(followers, reachable):
@@ -79,6 +73,21 @@ def status_of(view: View, engine: Engine) -> Status:
     return Status(
         f"Each write waits for {k} of {count(followers, follower)}.",
         {"Durability": " ".join(durability), "Availability": " ".join(availability)},
+    )
+
+
+def _partitioned(view: View, engine: Engine, k: int, follower: str) -> Status:
+    risk = f"The writes that it acknowledges now will be lost if a {follower} is promoted."
+    if not k:
+        effect, notes = "but still accepts writes", {"Durability": risk}
+    elif engine.fallback_s is None:
+        effect, notes = "so writes fail", {}
+    else:
+        effect = "so writes have no quorum"
+        notes = {"Availability": f"Without a quorum, {engine.manual.too_few}.", "Durability": risk}
+    return Status(
+        f"The {engine.leader_noun} is partitioned, {effect}.",
+        notes | {"Next step": _how_to_fail_over(view, engine)},
     )
 
 

@@ -140,8 +140,13 @@ def stop() -> str:
     state = current_state()
     with state.locked():
         background = load(state)
-        if background is None or _belongs_to_another(background):
+        if background is None:
             return "No background cluster is running, so there is nothing to stop."
+        if _belongs_to_another(background):
+            return (
+                "No background cluster is running, except that of `quorumeter web`. To stop it, "
+                "end that command."
+            )
         return _stop(background)
 
 

@@ -44,7 +44,8 @@ class ClusterProxy(Cluster):
     def __init__(self, state: StateFile) -> None:
         self._state = state
         self._record = read_record(state)
-        self.client_variables = getattr(known(self._record.spec.engine), "client_variables", ())
+        self.spec = self._record.spec
+        self.client_variables = getattr(known(self.spec.engine), "client_variables", ())
         self._lease: Channel[Reply] | None = None
         self._check_supervisor()
         for name in self._record.methods:

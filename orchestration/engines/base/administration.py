@@ -13,6 +13,8 @@ from orchestration.engines.base import failover_wording as wording
 from orchestration.engines.base import faults
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.derived_status import status_of
+from orchestration.engines.base.local import MISSED_FAILOVER
+from orchestration.engines.base.node_actions import kill_left_behind, left_behind
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.interface.administration import (
     Administration,
@@ -36,12 +38,12 @@ from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.polling import holds_within, wait_until
 from orchestration.engines.interface.protocol import Cluster, FailoverCluster, for_failovers
 from orchestration.engines.interface.registry import find
-from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.engines.interface.status import ClusterStatus, Leftover, NodeState, NodeStatus
 from orchestration.errors import ClusterError, UsageError, bad_value
-from orchestration.system.terminal import print_note
-from orchestration.text import count, ms, plural
+from orchestration.system.terminal import print_note, print_problem
+from orchestration.text import count, ms, plural, series
 
 TEST_KEY = "quorumeter-failover"
 CATCH_UP_TIMEOUT_S = 10.0
@@ -87,6 +89,17 @@ class ClusterAdministration(Administration):
             f"acknowledge a commit. Until more are connected, {self._engine.manual.too_few}."
         )
 
+    def _absent_names(self) -> list[str]:
+        """Several show that a follower is down. One may be the leader's own, so only warn of it."""
+        names = self._cluster.absent_names() if isinstance(self._cluster, AttachedCluster) else []
+        if len(names) != 1:
+            return names
+        print_problem(
+            f"{names[0]} is listed in the setting for k, but is not connected. Ignore this if it "
+            f"is the {self._leader_noun}'s own name."
+        )
+        return []
+
     def report_status(self) -> StatusReport:
         if self._spec.attached:
             self._cluster.quorum()  # raises the reason, such as a wrong password
@@ -95,6 +108,8 @@ class ClusterAdministration(Administration):
         if isinstance(self._cluster, ShowsQuorum) and (shortage := self._shortage()):
             quorum = status.quorum._replace(k=self._cluster.configured_quorum())
             status, problems = msgspec.structs.replace(status, quorum=quorum), [shortage]
+        if isinstance(self._cluster, AttachedCluster) and (fallback := self._cluster.fallback()):
+            problems.append(fallback)
         followers = count(status.quorum.followers, self._follower_noun)
         title = f"{self._engine.name}: write quorum k={status.quorum.k} of {followers}"
         if self._engine.quorum_is_of == "client" and not status.quorum.is_fixed:
@@ -102,6 +117,11 @@ class ClusterAdministration(Administration):
         problems += [_describe_problem(node) for node in status.nodes if node.state != NodeState.UP]
         if not status.leader_url:
             problems.append(f"The cluster has no reachable {self._leader_noun}.")
+        elif absent := self._absent_names():
+            problems.append(
+                f"{series(absent)} are listed in the setting for k, but are not connected. One of "
+                f"these names may be the {self._leader_noun}'s own."
+            )
         return StatusReport(
             nodes=replace(self._table(status), title=title),
             document=self._document(status),
@@ -113,17 +133,25 @@ class ClusterAdministration(Administration):
             status_of(self._cluster)  # finds a leader that the members have elected meanwhile
             self._cluster.check()
             return self._cluster.compare(say)
-        self._cluster.quorum()
+        followers = self._cluster.quorum().followers
         if shortage := self._shortage():
             raise ClusterError(shortage)
         # Only the data of a run is ever read from an existing cluster, and there is none now.
         detail = "only log positions were compared"
-        return Parity.of(
+        replicas = [
             msgspec.structs.replace(replica, detail=detail)
             if replica.status == "match"
             else replica
             for replica in self._cluster.compare(say).replicas
-        )
+        ]
+        leader = self._leader_noun
+        # Some leaders report only how many are connected. `status` gives those the same names.
+        unchecked = {
+            f"follower{index + 1}": f"the {leader} does not report its position"
+            for index in range(0 if replicas else followers)
+        } | dict.fromkeys(self._absent_names(), f"it is not connected, or is the {leader} itself")
+        replicas += [ReplicaParity(name, "error", detail=why) for name, why in unchecked.items()]
+        return Parity.of(replicas)
 
     def _is_or_was_last_leader(self, node: NodeStatus) -> bool:
         """Whether a node is the leader, or was the last one before the leader failed."""
@@ -236,7 +264,9 @@ class ClusterAdministration(Administration):
         return [
             node
             for node in status.nodes
-            if not self._is_or_was_last_leader(node) and node.state not in _NOT_RESPONDING
+            if not self._is_or_was_last_leader(node)
+            and node.state not in _NOT_RESPONDING
+            and node.detail != MISSED_FAILOVER
         ]
 
     def _explain(self, status: ClusterStatus, request: FailoverRequest) -> list[str]:
@@ -249,6 +279,9 @@ class ClusterAdministration(Administration):
             lines.append(f"{old.name} will be killed, and restarted as a {self._follower_noun}.")
         elif old.state != NodeState.KILLED:
             lines.append(f"{old.name} will be killed, so that it cannot accept writes again.")
+        lines += [
+            f"{name} will be killed, because it missed a failover." for name in left_behind(status)
+        ]
         k = _next_quorum(status, request)
         return [*lines, wording.quorum_afterward(self._engine, status.quorum.followers, k)]
 
@@ -337,6 +370,8 @@ class ClusterAdministration(Administration):
                 )
             if is_switchover and target is not None:
                 self._wait_until_caught_up(target)
+            remaining = len(self._reachable_followers(planned)) - (0 if is_switchover else 1)
+            kill_left_behind(cluster, planned)
             began_s = time.perf_counter()
             old_name = self._kill_leader(cluster)
             if isinstance(cluster, PrefersFollower):
@@ -345,16 +380,16 @@ class ClusterAdministration(Administration):
                 self._engine.forced_rule if risk else self._engine.default_rule
             )
             open_ms = 1_000 * (time.perf_counter() - began_s)
-            if is_switchover:
-                cluster.restart(old_name)
-                # The promotion must be reported in any case, and `status` shows a late node.
-                holds_within(
-                    REJOIN_TIMEOUT_S,
-                    lambda: (old_name, NodeState.UP) in _summary(status_of(cluster)),
-                )
-            if k != planned.quorum.k:
-                cluster.set_quorum(k)
-            write_problem = self._test_write(k)
+            if restart_problem := _restart(cluster, old_name) if is_switchover else "":
+                remaining -= 1
+            if quorum_problem := _set_quorum(cluster, k) if k != planned.quorum.k else "":
+                k = planned.quorum.k
+            # Some engines return from a promotion before the followers have reconnected.
+            holds_within(
+                REJOIN_TIMEOUT_S,
+                lambda: len(self._reachable_followers(status_of(cluster))) >= min(k, remaining),
+            )
+            write_problem = quorum_problem or self._test_write(k)
         (leader,) = (node.node_id for node in cluster.nodes if node.url == promotion.leader_url)
         details = [f"The promotion took {ms(open_ms)}."]
         if target is not None and leader != target.name:
@@ -371,6 +406,7 @@ class ClusterAdministration(Administration):
             accepts_writes=not write_problem,
             write_problem=write_problem,
             data_loss=data_loss,
+            restart_problem=restart_problem,
             document={
                 "leader": leader,
                 "leader_url": promotion.leader_url,
@@ -378,6 +414,7 @@ class ClusterAdministration(Administration):
                 "may_have_lost": data_loss,
                 "open_ms": round(open_ms, 1),
                 "write_problem": write_problem,
+                "restart_problem": restart_problem,
             },
         )
 
@@ -425,6 +462,26 @@ _HOW_TO_ELECT = "Make sure that enough nodes are running, and check with `quorum
 def _working_leader(status: ClusterStatus) -> NodeStatus | None:
     leaders = (node for node in status.nodes if node.is_leader and node.state == NodeState.UP)
     return next(leaders, None) if status.leader_url else None
+
+
+def _set_quorum(cluster: FailoverCluster, k: int) -> str:
+    """Return what failed, or "". An exception would hide the promotion, and its data loss."""
+    try:
+        cluster.set_quorum(k)
+    except ClusterError as problem:
+        return f"No test write was sent, because k could not be set to {k}: {problem}"
+    return ""
+
+
+def _restart(cluster: FailoverCluster, name: str) -> str:
+    """Return what failed, or "". The promotion must be reported in any case."""
+    try:
+        cluster.restart(name)
+    except ClusterError as error:
+        return f"{name} could not be restarted. Try `quorumeter node start {name}`. {error}"
+    # `status` shows a late node.
+    holds_within(REJOIN_TIMEOUT_S, lambda: (name, NodeState.UP) in _summary(status_of(cluster)))
+    return ""
 
 
 def _named(name: str | None, status: ClusterStatus) -> NodeStatus | None:

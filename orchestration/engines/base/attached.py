@@ -79,15 +79,27 @@ class AttachedCluster(RestoredCluster):
 
     @abstractmethod
     def ack(self) -> str:
-        """When nodes acknowledge a write: a key of `Engine.acks`, or "unknown"."""
+        """When nodes acknowledge a write: a key of `Engine.all_acks`, or "unknown"."""
 
     def replicas(self) -> list[Replica] | None:
         """The connected replicas; None if the leader does not know them by name."""
         return None
 
+    def server_id(self, url: str) -> object:
+        """A value that is equal for two URLs only if they lead to the same server."""
+        return url
+
+    def absent_names(self) -> list[str]:
+        """Names in the leader's setting for k that are not connected; one may be its own."""
+        return []
+
     def caveats(self) -> list[str]:
         """Sentences on what the results of this deployment do not show."""
         return []
+
+    def fallback(self) -> str:
+        """Sentences if the leader has stopped waiting for the k in its settings; otherwise ""."""
+        return ""
 
     def revealed(self) -> Revealed:
         return Revealed(followers=self.quorum().followers)
@@ -340,19 +352,36 @@ class AttachedCluster(RestoredCluster):
 
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare the followers' contents if their URLs are known, else their positions."""
-        if not self.location.follower_urls:
-            # With a time limit: in a busy deployment, followers may catch up for hours.
-            hint = "pass its URL with --follower to compare its data"
-            return compare_positions(self, timeout_s=SETTLE_TIMEOUT_S, hint=hint)
+        if self.location.follower_urls and (parity := self._compare_contents(say)).replicas:
+            return parity
+        # With a time limit: in a busy deployment, followers may catch up for hours.
+        hint = "pass its URL with --follower to compare its data"
+        return self._without_leader(compare_positions(self, timeout_s=SETTLE_TIMEOUT_S, hint=hint))
+
+    def _compare_contents(self, say: Callable[[str], None]) -> Parity:
         try:
             # Other clients keep writing, so followers only have to reach the current position.
             wanted = self._positions().leader
-            parity = super().compare(say)
+            parity = self._without_leader(super().compare(say))
             positions = [follower.position for follower in self._positions().followers]
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
         is_late = any(position is None or position < wanted for position in positions)
         return Parity.of(map(_as_late, parity.replicas), parity.key_count) if is_late else parity
+
+    def is_leader_at(self, url: str) -> bool:
+        """``--follower`` can name the leader, also by another address."""
+        with suppress(ClusterError):
+            return self.server_id(url) == self.server_id(self.leader_url)
+        return False
+
+    def _without_leader(self, parity: Parity) -> Parity:
+        matching = {replica.url for replica in parity.replicas if replica.status == "match"}
+        if not matching or not self.location.follower_urls:
+            return parity
+        own = {*filter(self.is_leader_at, matching & {*self.follower_urls.values()})}
+        others = (replica for replica in parity.replicas if replica.url not in own)
+        return Parity.of(others, parity.key_count)
 
     def _positions(self) -> Positions:
         return positions_of(self) or Positions(0, ())

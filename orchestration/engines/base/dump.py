@@ -3,7 +3,9 @@
 import re
 import subprocess
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+import threading
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final, cast
 
@@ -11,6 +13,8 @@ from orchestration.errors import ClusterError
 from orchestration.system.processes import TAIL_LINES
 
 BLOCK_BYTES: Final = 1 << 20
+# A dump waits for as long as the application holds a lock on a table.
+BLOCK_TIMEOUT_S: Final = 60.0
 
 
 def read_dump(
@@ -41,7 +45,7 @@ def read_dump(
         ) as process,
     ):
         try:
-            yield from split_tables(cast("IO[bytes]", process.stdout), heading)
+            yield from split_tables(_blocks(process, program.name), heading)
         except BaseException:
             process.kill()
             raise
@@ -51,9 +55,32 @@ def read_dump(
             raise ClusterError("\n".join([f"{program.name} failed:", *lines]))
 
 
-def split_tables(dump: IO[bytes], heading: re.Pattern[bytes]) -> Iterator[tuple[str, bytes]]:
+def _blocks(process: subprocess.Popen[bytes], name: str) -> Iterator[bytes]:
+    """Yield whole lines of its output."""
+    output = cast("IO[bytes]", process.stdout)
+    while True:
+        deadline_s = time.monotonic() + BLOCK_TIMEOUT_S
+        watchdog = threading.Timer(BLOCK_TIMEOUT_S, process.kill)
+        watchdog.start()
+        try:
+            block = output.read(BLOCK_BYTES) + output.readline()
+        finally:
+            watchdog.cancel()
+        if time.monotonic() >= deadline_s:
+            raise ClusterError(
+                f"{name} made no progress for {BLOCK_TIMEOUT_S:.0f} s. Check whether the "
+                "application keeps a table locked."
+            )
+        if not block:
+            return
+        yield block
+
+
+def split_tables(
+    blocks: Iterable[bytes], heading: re.Pattern[bytes]
+) -> Iterator[tuple[str, bytes]]:
     table = ""
-    while block := dump.read(BLOCK_BYTES) + dump.readline():
+    for block in blocks:
         rows, *names_and_rows = heading.split(b"\n" + block)
         yield table, rows
         for name, rows in zip(names_and_rows[::2], names_and_rows[1::2], strict=True):

@@ -235,13 +235,15 @@ def _reconnect(entry: Entry, messages: list[str]) -> dict[str, str]:
 def _read(path: Path) -> Entry | None:
     """Return None for a damaged entry too, because that must not block a cluster."""
     try:
-        return msgspec.json.decode(released.upgrade(path.name, read_bytes(path, STATE)), type=Entry)
+        content = released.upgrade(path.name, read_bytes(path, STATE))
+        return msgspec.convert(json.loads(content), Entry)
     except (OSError, ValueError, RecursionError, msgspec.MsgspecError):
         return None
 
 
 def _write(path: Path, entry: Entry) -> None:
-    replace_file(path, msgspec.json.encode(entry))
+    # See `record_table`: the command that restores k names the working directory.
+    replace_file(path, json.dumps(msgspec.to_builtins(entry)).encode())
 
 
 def path_of(subject: str) -> Path:

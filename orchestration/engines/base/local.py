@@ -4,6 +4,7 @@ import os
 import re
 import secrets
 import shutil
+import socket
 import subprocess
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -46,6 +47,9 @@ START_ATTEMPTS = 3
 PORT_TAKEN = re.compile(r"already in use|EADDRINUSE\)|Only one usage of each socket address")
 START_TIMEOUT_S = 90.0
 REAP_TIMEOUT_S = 1.0
+# Windows takes 2 s to refuse a connection.
+PORT_CHECK_TIMEOUT_S = 0.2
+MISSED_FAILOVER = "it missed a failover; kill it and start it again"
 # In place of the leader's port, this cuts a link: no server listens at port 0.
 NOWHERE = 0
 NO_RELAY = "Cannot isolate {}, because a network partition requires delayed links. Pass --delay."
@@ -400,11 +404,12 @@ class LocalCluster(BaseCluster):
 
     def _with_history(self, node: NodeStatus) -> NodeStatus:
         """Correct a running node's state by what this process has done to it."""
+        if node.state == NodeState.PARTITIONED and node.name in self._left_behind:
+            return replace(node, detail=MISSED_FAILOVER)
         if node.state not in {NodeState.UP, NodeState.UNREACHABLE}:
             return node
         if node.name in self._left_behind:
-            detail = "it missed a failover; kill it and start it again"
-            return replace(node, state=NodeState.UNREACHABLE, lag=None, detail=detail)
+            return replace(node, state=NodeState.UNREACHABLE, lag=None, detail=MISSED_FAILOVER)
         if node.name in self._rejoining and node.position is None:
             return replace(node, state=NodeState.JOINING, detail="it is starting")
         return node
@@ -417,6 +422,8 @@ class LocalCluster(BaseCluster):
     def _prepare_servers(self) -> None:
         """Find the server's program, create `home`, and start the relay."""
         self.program = find_program(self.engine.program)
+        if self._first_port is not None:
+            self._refuse_taken_ports()
         if self.context.data_dir is not None:
             self.home = make_home(self.context.data_dir / "servers", self.account)
             self.program = make_runnable(self.program, self.account, self.home)
@@ -424,6 +431,15 @@ class LocalCluster(BaseCluster):
             with self.context.held():
                 self._links = DelayedLinks(self.spec, self.context, self.log_of("relay"))
             self._relay_ms = self._links.own_ms()
+
+    def _refuse_taken_ports(self) -> None:
+        """A user's server there would answer in place of the node, and receive its setup."""
+        for port in self._choose_ports():
+            with suppress(OSError), socket.create_connection((HOST, port), PORT_CHECK_TIMEOUT_S):
+                raise PortTakenError(
+                    f"Another program is already listening at {HOST}:{port}. Stop it, or choose "
+                    "another --port."
+                )
 
     def _choose_ports(self) -> list[int]:
         if self._first_port is None:

@@ -5,10 +5,11 @@ from typing import Final, Literal, NamedTuple
 
 from orchestration.engines.base.derived_status import status_of
 from orchestration.engines.base.faults import begin, end
+from orchestration.engines.base.local import MISSED_FAILOVER
 from orchestration.engines.interface.capabilities import InjectsFaults, SlowsDisks
 from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.protocol import Cluster
-from orchestration.engines.interface.status import Node, NodeState
+from orchestration.engines.interface.status import ClusterStatus, Node, NodeState
 from orchestration.errors import ClusterError, UsageError
 
 SYNC_DELAY_MS: Final = 100.0
@@ -90,6 +91,17 @@ def apply_action(action: str, cluster: Cluster, name: str) -> str:
         _require_running(node, may_be_frozen=fault != "isolate")
         (begin if begins else end)(fault, cluster, node)
     return outcome.format(name=name)
+
+
+def left_behind(status: ClusterStatus) -> list[str]:
+    """Running nodes that lack all writes since a failover, yet may have the highest position."""
+    return [node.name for node in status.nodes if node.detail == MISSED_FAILOVER]
+
+
+def kill_left_behind(cluster: Cluster, status: ClusterStatus) -> None:
+    """Call this before a promotion, which could otherwise choose such a node."""
+    for name in left_behind(status):
+        apply_action("kill", cluster, name)
 
 
 def _local_node(cluster: Cluster, name: str) -> Node:

@@ -7,6 +7,7 @@ import shutil
 import stat
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,6 +17,10 @@ NOBODY = 65_534
 # Not /tmp, which may be in memory, where a sync costs nothing.
 OPEN_FOLDER = "/var/tmp"  # noqa: S108 - a private folder is created there
 PREFIX = "quorumeter-"
+# A pid, and the random part that `tempfile` adds.
+_HOME_NAME = re.compile(rf"{PREFIX}([0-9]{{1,7}})-[a-z0-9_]{{8}}")
+# The folders of an installation. Its prefix can be a home folder, which has much else.
+_INSTALLED = ("bin", "sbin", "lib", "lib32", "lib64", "libexec", "share")
 
 
 class Account(NamedTuple):
@@ -47,18 +52,20 @@ def make_home(wanted: Path, account: Account | None) -> Path:
     if can_enter(wanted.parent, account):
         wanted.mkdir(mode=0o700)
     else:
-        _remove_left_over()
+        _remove_left_over(account)
         wanted = Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=OPEN_FOLDER))
     os.chown(wanted, *account)
     return wanted
 
 
-def _remove_left_over() -> None:
-    """Remove folders of processes that were killed."""
+def _remove_left_over(account: Account) -> None:
+    """Remove folders of processes that were killed. Users keep files under similar names."""
     for folder in Path(OPEN_FOLDER).glob(f"{PREFIX}*"):
-        pid = folder.name.removeprefix(PREFIX).partition("-")[0]
-        if pid.isdecimal() and not psutil.pid_exists(int(pid)):
-            shutil.rmtree(folder, ignore_errors=True)
+        if (name := _HOME_NAME.fullmatch(folder.name)) and not psutil.pid_exists(int(name[1])):
+            with suppress(OSError):  # another command may be removing it
+                found = folder.lstat()
+                if (found.st_uid, stat.S_IMODE(found.st_mode)) == (account.uid, stat.S_IRWXU):
+                    shutil.rmtree(folder, ignore_errors=True)
 
 
 def give(path: Path, account: Account | None) -> None:
@@ -77,20 +84,34 @@ def write_secret(path: Path, text: str, account: Account | None) -> Path:
 
 
 def make_runnable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
-    """The program, or a copy of its whole installation in ``home`` if the account cannot run it.
+    """The program, or a copy of its installation in ``home`` if the account cannot run it.
 
     The copy omits folders whose names are in ``without``.
     """
     if account is None or _can_run(program, account):
         return program  # not resolved, because some programs depend on the name of their link
-    program = program.resolve()  # PREFIX/bin/NAME, which may need all of PREFIX
+    program = program.resolve()  # PREFIX/bin/NAME, which may need other files in PREFIX
     prefix = program.parents[1]
     copy = Path(tempfile.mkdtemp(prefix="program-", dir=home))
+    copy.chmod(0o755)  # `home` keeps other users out
     ignore = shutil.ignore_patterns(*without)
-    shutil.copytree(
-        prefix, copy, symlinks=True, ignore=ignore, copy_function=_link_or_copy, dirs_exist_ok=True
-    )
-    return copy / program.relative_to(prefix)
+    for name in _INSTALLED:
+        if (prefix / name).is_symlink():
+            (copy / name).symlink_to((prefix / name).readlink())
+        elif (prefix / name).is_dir():
+            shutil.copytree(
+                prefix / name,
+                copy / name,
+                symlinks=True,
+                ignore=ignore,
+                copy_function=_link_or_copy,
+            )
+    runnable = copy / program.relative_to(prefix)
+    if not runnable.exists():
+        runnable.parent.mkdir()
+        runnable.parent.chmod(0o755)
+        shutil.copy2(program, runnable)
+    return runnable
 
 
 def make_runnable_script(

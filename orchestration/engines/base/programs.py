@@ -92,7 +92,7 @@ def _candidates(wanted: Program) -> Iterator[Path]:
     # Conda installs programs beside the interpreter, which may be outside the PATH.
     for folder in (*os.get_exec_path(), sysconfig.get_path("scripts")):
         if executable := shutil.which(wanted.name, path=folder):
-            yield Path(executable)
+            yield Path(executable).absolute()  # servers start in another folder
     for pattern in map(Path, wanted.places):
         if pattern.root and not pattern.is_absolute():
             continue  # on Windows, a place of another system

@@ -46,7 +46,7 @@ import psutil
 
 from orchestration.json_lines import Channel
 from orchestration.load.contract.sleeping import sleep_until
-from orchestration.system import processes
+from orchestration.system import network, processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -177,7 +177,7 @@ class Members:
 def _process_at(port: int) -> psutil.Process | None:
     """The process that has connected from this port; takes about 30 ms."""
     with suppress(psutil.AccessDenied):
-        pids = (entry.pid for entry in psutil.net_connections("tcp4") if entry.laddr[1:] == (port,))
+        pids = (entry.pid for entry in network.connections("tcp4") if entry.laddr[1:] == (port,))
         return next(map(psutil.Process, filter(None, pids)), None)
     # On macOS only root gets that list. On Linux, this loop takes 30 ms per process.
     for process in psutil.process_iter():

@@ -85,6 +85,11 @@ class EtcdServers(BaseCluster):
             if answer.is_error:
                 raise RefusedError(f"{url} rejected {path}: {answer.text.strip()}{_advice(answer)}")
             return dict(answer.json())
+        except (httpx.LocalProtocolError, UnicodeEncodeError):  # these quote the header
+            raise RefusedError(
+                "The password is not an etcd token. Remove any whitespace around it, and any "
+                "character outside ASCII."
+            ) from None
         except httpx.HTTPError as problem:
             raise ClusterError(f"The connection to {url} failed: {problem}") from problem
         except ValueError as problem:
@@ -156,6 +161,9 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 
     place = "the keys with the prefix quorumeter/"
 
+    def server_id(self, url: str) -> object:
+        return self._status(url)["header"]["member_id"]
+
     def has_place(self) -> bool:
         return bool(self.contents(self.leader_url))
 
@@ -212,25 +220,32 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
-        """The other voting members, by the first client URL of each."""
-        return {url: url for member in self._others() for url in member.get("clientURLs", ())[:1]}
+        """The URLs of ``--follower``, and those of the remaining voting members."""
+        urls = [url for member in self._others() for url in member.get("clientURLs", ())[:1]]
+        return {url: url for url in (*self.location.follower_urls, *urls)}
 
     def positions(self) -> Positions:
         """The revision of each member; None if another member answers at its URL."""
         followers = []
         for member in self._others():
             position = None
-            with suppress(ClusterError, IndexError):
+            with suppress(ClusterError, LookupError):  # a member that has yet to start has no URL
                 header = self._status(member["clientURLs"][0])["header"]
                 position = int(header["revision"]) if header["member_id"] == member["ID"] else None
-            followers.append(FollowerPosition(member["name"], position))
+            followers.append(
+                FollowerPosition(member.get("name") or member["peerURLs"][0], position)
+            )
         return Positions(self._revision(self.leader_url) or 0, tuple(followers))
 
     def _others(self) -> list[dict[str, Any]]:
-        """All voting members except the leader."""
+        """All voting members except the leader. ``--follower`` replaces a member's own URLs."""
         leader = self._status(self.leader_url)["header"]["member_id"]
+        named = {}
+        for url in self.location.follower_urls:
+            with suppress(ClusterError):  # the replica check reports it
+                named[self._status(url)["header"]["member_id"]] = {"clientURLs": [url]}
         return [
-            member
+            member | named.get(member["ID"], {})
             for member in self._members()
             if member["ID"] != leader and not member.get("isLearner")
         ]

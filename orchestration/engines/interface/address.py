@@ -6,6 +6,7 @@ An error never repeats the address, which may contain a password in an unrecogni
 import re
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Literal
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from orchestration.errors import UsageError
@@ -17,6 +18,9 @@ from orchestration.input_files import (
     check_file,
     why_unreadable,
 )
+
+AddressUse = Literal["load", "drill", "reader"]
+"""Who connects: a drill's writers, its reader, or any other command ("load")."""
 
 # The URL parameters that name a file, which the client library would read without any limit.
 _FILE_PARAMETERS = {
@@ -93,6 +97,23 @@ def check_parameters(
                 "remove it."
             )
         raise UsageError(f"{option}: {shown} is not supported for {engine}. Remove it.")
+
+
+def unused_in(address: str, unused: Mapping[str, tuple[str, ...]]) -> list[str]:
+    """Return the names of an address's parameters that have no effect, as it spells them.
+
+    Args:
+        unused: see `Engine.unused_parameters`.
+    """
+    implied = {name.lower(): [*map(str.lower, values)] for name, values in unused.items()}
+    # MongoDB also separates them with semicolons, and libpq's keywords with spaces.
+    pairs = parse_qsl(re.sub(r"[?;\s]", "&", address))
+    names = (
+        name
+        for name, value in pairs
+        if name.lower() in implied and value.lower() not in implied[name.lower()]
+    )
+    return [*dict.fromkeys(names)]
 
 
 def check_named_file(parameter: str, path: str, kind: FileKind) -> None:

@@ -65,6 +65,7 @@ class FailoverResult:
         accepts_writes: whether the new leader acknowledged a test write.
         write_problem: why it did not, or that the test key could not be deleted.
         data_loss: which writes may be lost; empty if none are.
+        restart_problem: why the old leader was not restarted after a switchover.
     """
 
     leader: str
@@ -74,6 +75,7 @@ class FailoverResult:
     accepts_writes: bool
     write_problem: str = ""
     data_loss: str = ""
+    restart_problem: str = ""
 
 
 @dataclass(frozen=True, slots=True)

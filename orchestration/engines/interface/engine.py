@@ -4,15 +4,19 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Literal
 
 from orchestration.analysis.guarantees import Layout, guarantees, majority_quorum
 from orchestration.analysis.links import Link
-from orchestration.engines.interface.address import check_parameters, scheme_of, split_single_host
+from orchestration.engines.interface.address import (
+    AddressUse,
+    check_parameters,
+    scheme_of,
+    split_single_host,
+)
 from orchestration.engines.interface.spec import Ack, ClusterSpec, DelayModel, Place
 from orchestration.errors import UsageError
-from orchestration.installation import command_to_install
+from orchestration.installation import command_to_install, is_installed
 from orchestration.text import plural, series
 
 if TYPE_CHECKING:
@@ -122,6 +126,7 @@ class Engine:
         quorum_is_of: where k is set: in the "cluster", or by each "client" with its writes.
         acks: when local nodes can acknowledge a write, each with its meaning as a clause; the first
             is the default.
+        existing_acks: further levels, which only an existing cluster can turn out to have.
         largest_k: the largest write quorum that its servers support; 0 means n.
         largest_size: the maximum number of members; 0 means no limit.
         library: the pip requirement for its client library; empty if it needs none.
@@ -176,6 +181,8 @@ class Engine:
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
         read_only_remedy: a sentence on how a pool leaves a follower, for a rehearsal's diagnosis.
         dead_host_settings: what lets a client notice a dead host, likewise.
+        without_fallback: the ``settings`` with which commits wait for the quorum however long.
+        timeout_parameters: URL parameters with which a drill gives up a connection to a dead host.
         subscription: a regular expression for what a client sends to receive notifications. Its
             first group matches if the client cancels that instead.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
@@ -213,6 +220,7 @@ class Engine:
     axis: Literal["k", "size"] = "k"
     quorum_is_of: Literal["cluster", "client"] = "cluster"
     acks: Mapping[Ack, str]
+    existing_acks: Mapping[Ack, str] = field(default_factory=dict)
     largest_k: int = 0
     largest_size: int = 0
     library: str = ""
@@ -254,6 +262,8 @@ class Engine:
     has_sql: bool = False
     read_only_remedy: str = "Discard a connection after a read-only error."
     dead_host_settings: str = "a deadline that closes the connection without canceling the query"
+    without_fallback: tuple[str, ...] = ()
+    timeout_parameters: str = ""
     subscription: bytes = b""
     url_parameters: Mapping[str, tuple[str, ...]] | None = None
     priority_settings: frozenset[str] = frozenset()
@@ -274,6 +284,11 @@ class Engine:
     def display_name(self) -> str:
         """What running text calls the engine."""
         return self.name
+
+    @property
+    def all_acks(self) -> Mapping[Ack, str]:
+        """The levels that a run can report."""
+        return {**self.acks, **self.existing_acks}
 
     @property
     def default_rule(self) -> str:
@@ -386,7 +401,7 @@ class Engine:
 
     def missing_client(self) -> str:
         """Return how to install the client library; "" if it is installed."""
-        if not self.library or find_spec(self.library.partition("[")[0]):
+        if not self.library or is_installed(self.library):
             return ""
         return (
             f"The client library for {self.name} is not installed. Install it with: "
@@ -422,6 +437,14 @@ class Engine:
         if self.url_parameters is not None:
             check_parameters(parts.query, self.url_parameters, self.name, option)
         return address
+
+    def unused_parameters(self, use: AddressUse) -> Mapping[str, tuple[str, ...]]:
+        """Return the accepted URL parameters that have no effect, unless a run says so itself.
+
+        Each has the values that ask for what happens anyway. Any other value gets a warning.
+        """
+        del use
+        return {}
 
     def cluster_address(self, url: str) -> str:
         """Return the part of a stored address that selects the cluster, without user or options."""

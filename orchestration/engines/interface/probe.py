@@ -9,7 +9,7 @@ import errno
 import os
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
 from importlib import import_module
 from typing import ClassVar, Final, Literal, NamedTuple, Protocol, TypeVar
@@ -133,6 +133,7 @@ class Probe(ABC):
         skipped: how the hosts had failed that successful logins have skipped.
         uptimes: for each `Session.server` that a restart changes, the part that stays the same,
             and the server's uptime in seconds at the last login.
+        addresses: for each `Session.server` that does not name its host, where a login reached it.
     """
 
     bytes_per_write: ClassVar[float]
@@ -148,6 +149,7 @@ class Probe(ABC):
         self.url, self.secret, self.table = url, secret, table
         self.skipped: set[Symptom] = set()
         self.uptimes: dict[str, tuple[str, float]] = {}
+        self.addresses: dict[str, str] = {}
 
     @staticmethod
     def parse_address(engine: Engine, address: str, option: str) -> str:
@@ -167,6 +169,10 @@ class Probe(ABC):
         Checks and the removal of the table use `connect`, so they never change a replica.
         """
         return self.connect(for_writes=True)
+
+    def logins_per_host(self) -> Sequence[Callable[[], Session]]:
+        """Return a login for writes at each host alone, if the address lists several."""
+        return ()
 
 
 def probe_class(engine: Engine) -> type[Probe]:

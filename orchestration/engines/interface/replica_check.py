@@ -10,6 +10,7 @@ import msgspec
 
 from orchestration.engines.interface.capabilities import positions_of
 from orchestration.engines.interface.polling import POLL_S
+from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.engines.interface.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
@@ -22,14 +23,13 @@ COMPARE_AGAIN_AFTER_S = 1.0
 
 
 class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The comparison of one follower with its leader.
+    """The comparison of one follower with its leader. `MAX_NAMED_KEYS` limits its lists.
 
     Attributes:
         url: the follower's URL, or its name if only positions were compared.
         status: ``error`` if the two could not be compared; ``detail`` has the reason.
-        mismatch_keys: keys that the follower lacks, or has with another version or value.
-        extra_keys: keys that only the follower has. Both lists are sorted, and have at most
-            `MAX_NAMED_KEYS`.
+        mismatch_keys, extra_keys: keys that the follower lacks or has with another version or
+            value, and keys that only the follower has. Both lists are sorted, and have at most 20.
         detail: a clause that explains the status, or empty.
     """
 
@@ -41,9 +41,10 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Parity(msgspec.Struct, frozen=True):
-    """The comparison of all followers; the status is "none" if there are none.
+    """The comparison of all followers.
 
     Attributes:
+        status: ``none`` if no replica was checked.
         key_count: how many of the leader's keys were compared; None if no data was read.
     """
 
@@ -110,6 +111,12 @@ def wait_until_settled(
             say(f"Waiting for these followers to catch up: {', '.join(lags)}.")
             is_reported = True
         sleep(POLL_S)
+
+
+def _longest_delay_ms(cluster: Replicas) -> float:
+    """Return the longest injected delay. The base classes have a spec; other clusters need none."""
+    spec = getattr(cluster, "spec", None)
+    return max(spec.delay_ms or NO_DELAY_MS) if isinstance(spec, ClusterSpec) else 0.0
 
 
 def behind(positions: Positions | None, goal: int | None = None) -> dict[str, int]:
@@ -188,7 +195,11 @@ def compare_contents(
         first = positions_of(cluster) if tag else None
         goal = None if first is None else first.leader
         wait_until_settled(
-            lambda: behind(positions_of(cluster), goal), say, clock=clock, sleep=sleep
+            lambda: behind(positions_of(cluster), goal),
+            say,
+            longest_delay_ms=_longest_delay_ms(cluster),
+            clock=clock,
+            sleep=sleep,
         )
         leader = contents(cluster.leader_url)
         parity = compare_followers(
@@ -229,6 +240,7 @@ def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: s
             wait_until_settled(
                 lambda: behind(positions(), goal) if time.monotonic() < deadline_s else {},
                 lambda _: None,
+                longest_delay_ms=_longest_delay_ms(cluster),
             )
         return Parity.of(_by_position(follower, goal, hint) for follower in positions().followers)
     except ClusterError as problem:

@@ -7,13 +7,17 @@ class Revealed(msgspec.Struct, frozen=True, kw_only=True):
     """Each field keeps its default if the server does not reveal it.
 
     Attributes:
-        cluster_id: the same on every member, through any address, and after a failover.
-        manager: the program that manages replication, such as "patroni".
-        quorum: the k that was in effect for the run's writes when it started.
-        followers: how many were connected then.
+        cluster_id: an identifier that all members share, through any address and after a failover:
+            PostgreSQL's system identifier, MongoDB's replica set ID, or the built-in store's
+            cluster ID.
+        manager: the program that manages replication: ``patroni``, ``cloudnativepg``,
+            ``pg_auto_failover``, ``stolon``, ``rds``, ``cloudsql``, ``alloydb`` or ``azure``. Under
+            all but Patroni, ``quorum`` is None unless commits visibly wait.
+        quorum, followers: the k that was in effect for the run's writes, and the number of
+            connected followers.
         member_ids: globally unique identifiers of its present and past members or replication
-            histories. Two readings that share one are of the same cluster.
-        settings: the replication settings in the engine's own words, before the run changed any.
+            histories. Runs that share one are of the same cluster.
+        settings: the replication settings under the engine's own names, before the run changed any.
             Only the engine's runbook interprets them.
     """
 

@@ -36,7 +36,7 @@ class Local(msgspec.Struct, frozen=True, tag_field="place", tag="local"):
     """Nodes that run as processes of this machine.
 
     Attributes:
-        port: the leader's port; the followers get the ports after it. None means any free ports.
+        port: the leader's port. The followers get the ports after it; None means any free ports.
     """
 
     place: ClassVar[Place] = "local"
@@ -90,14 +90,17 @@ class Difference(NamedTuple):
 class ClusterSpec:
     """A cluster under test. The write quorum is not part of it, because runs vary k.
 
+    Engines have their names in the registry, and their settings in `Engine.settings`.
+
     Attributes:
-        engine: a name in the registry.
+        engine: the name of the engine. It is ``kv`` for the built-in store, for which the
+            manifest's own field ``engine`` holds the location.
         location: where the nodes run.
         followers: their number, n.
-        ack: when nodes acknowledge a write.
-        settings: the values of ``--set``, by the names in `Engine.settings`.
-        links: the injected delays and the zones: one link for all followers, or one for each. If
-            it is empty, an existing cluster keeps its delays, and a new one has none.
+        ack: the acknowledgment level, or empty if the cluster's own settings decide.
+        settings: the values of ``--set``, by name.
+        links: the injected delays and the zones: one link for all followers, or one for each. If it
+            is empty, an existing cluster keeps its delays, and a new one has none.
         delay_model: how delays are drawn; None if the cluster's own settings decide.
     """
 

@@ -95,7 +95,7 @@ class KvAdministration(Administration):
             self._control,
             target.leader_url,
             target.follower_urls,
-            longest_delay_ms=delays.max_delay_ms,
+            longest_delay_ms=delays.range_over(target.follower_urls)[1],
             unreachable=unreachable,
             say=say,
         )
@@ -143,4 +143,6 @@ def _describe_problem(node: Mapping[str, Any]) -> str:
     if not node["connected"]:
         why = f": {node['detail']}" if node.get("detail") else ""
         sentences.append(f"The leader's link to {name} ({node['url']}) is down{why}.")
+    elif node.get("learner"):
+        sentences.append(f"{name} ({node['url']}) is catching up, and does not count toward k yet.")
     return " ".join(sentences)

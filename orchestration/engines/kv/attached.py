@@ -6,7 +6,7 @@ from functools import cached_property, partial
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import RETRY_S, wait_until
+from orchestration.engines.interface.polling import RETRY_S, holds_within, wait_until
 from orchestration.engines.interface.replica_check import Parity, compare_contents
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
@@ -151,8 +151,26 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         return NodeDelays(self._control.health(url).start_id, self._control.delays(url))
 
     def set_quorum(self, k: int) -> None:
+        # Only the live page may block writes, which it does on purpose.
+        if self.context.planned_quorums:
+            self._wait_for_followers(k)
         with self.changing({QUORUM: str(k)}):
             super().set_quorum(k)
+
+    def _wait_for_followers(self, k: int) -> None:
+        def is_satisfiable() -> bool:
+            # If there is no answer, `changing` reports that.
+            with suppress(ClusterError):
+                links = self._control.positions(self._leader_url).links
+                return sum(link.is_connected and not link.is_learner for link in links) >= k
+            return True
+
+        if not holds_within(READY_TIMEOUT_S, is_satisfiable):
+            raise ClusterError(
+                f"Cannot set k={k}, because writes would block: too few followers of "
+                f"{self._leader_url} are connected and count toward k. Reconnect the others, then "
+                "resume the run."
+            )
 
     def adopt_quorum(self, k: int) -> None:
         if self.in_force() == {QUORUM: str(k)}:

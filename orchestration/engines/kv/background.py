@@ -6,10 +6,11 @@ The state file is all that commands share.
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Self
 
+import msgspec
 import psutil
 
 from orchestration.engines.background.base import Background, already_running, why_not_visible
@@ -29,10 +30,15 @@ from orchestration.engines.kv.client import Health, NodeClient, newest_leader
 from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.local import HEALTH_TIMEOUT_S, LocalKvCluster, spawn_node
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, UsageError
+from orchestration.input_files import STATE, read_json
 from orchestration.system import processes
+from orchestration.system.files import replace_file
 from orchestration.system.processes import ProcessMark
 from orchestration.text import count
+
+# In the folder of the data.
+PORTS_FILE = "quorumeter-ports.json"
 
 
 class KvBackground(Background):
@@ -41,6 +47,7 @@ class KvBackground(Background):
     def __init__(self, state: StateFile, spec: ClusterSpec) -> None:
         self._file = KvStateFile(state.path.parent)
         super().__init__(self._file, spec)
+        self._successor_url = ""
 
     @classmethod
     def start(
@@ -50,15 +57,31 @@ class KvBackground(Background):
         start = _start_local if spec.place == "local" else _start_compose
         with NodeClient.from_environment() as control:
             start(spec, context, control, background._file, owner)
+            if context.data_dir is not None:
+                background._read_stored_state(context, control)
         return background
+
+    def _read_stored_state(self, context: ClusterContext, control: NodeClient) -> None:
+        """Nodes with earlier data keep their leader and their k, whatever their settings say."""
+        self._successor_url = newest_leader(control.healths(self.follower_urls.values()))
+        with suppress(ClusterError):  # the cluster is running, so `up` has succeeded
+            k = control.status(self.leader_url).get("wanted")
+            if k is not None and context.initial_quorum not in {None, k}:
+                context.say(
+                    f"The cluster keeps k={k}, which is stored in {context.data_dir}. To change "
+                    "it, send POST /admin/quorum to the leader."
+                )
 
     @property
     def leader_url(self) -> str:
-        return _read(self._file).leader_url
+        return self._successor_url or _read(self._file).leader_url
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
-        return _read(self._file).follower_urls
+        recorded = _read(self._file)
+        if not self._successor_url:
+            return recorded.follower_urls
+        return {node.url: node.url for node in recorded.nodes if node.url != self._successor_url}
 
     @property
     def owner(self) -> ProcessMark | None:
@@ -204,8 +227,20 @@ def _start_local(
 
     cluster = LocalKvCluster(spec, context, control, note=record, outlives=owner is None)
     cluster.is_forked = False
+    ports_path = context.data_dir / PORTS_FILE if context.data_dir else None
+    if ports_path:
+        with suppress(OSError, msgspec.MsgspecError):
+            cluster.earlier_ports = read_json(ports_path, STATE, list[int])
+    if (followers := len(cluster.earlier_ports) - 1) > spec.followers:
+        raise UsageError(
+            f"The data in {context.data_dir} is of a cluster with {count(followers, 'follower')}. "
+            f"Pass --followers {followers}, or choose another --data-dir."
+        )
     with _stopped_on_error(cluster, state, context):
         cluster.start()
+        if ports_path:
+            ports = [int(node.variables["PORT"]) for node in cluster.nodes]
+            replace_file(ports_path, msgspec.json.encode(ports))
 
 
 def _start_compose(

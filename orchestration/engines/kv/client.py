@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import wraps
 from http import HTTPStatus
+from itertools import chain, islice
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 from urllib.parse import quote
 
@@ -15,8 +16,8 @@ import httpx
 import msgspec
 
 from orchestration.analysis.links import Link as NetworkLink
-from orchestration.analysis.links import links_per_follower
-from orchestration.engines.kv.refusals import refusal_of
+from orchestration.analysis.links import links_per_follower, range_of
+from orchestration.engines.kv.refusals import TooLargeError, refusal_of
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
 from orchestration.text import count
@@ -101,6 +102,11 @@ class Delays:
         common = {"delay_ms": [[0.0, self.min_delay_ms], [1.0, self.max_delay_ms]]}
         return tuple(msgspec.convert(self.links.get(url, common), NetworkLink) for url in urls)
 
+    def range_over(self, urls: Iterable[str]) -> tuple[float, float]:
+        """The shortest and the longest delay of the links to these followers."""
+        links = self.of(urls)
+        return range_of(links) if links else self.range_ms
+
 
 def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any]:
     """Return the links to the followers at these URLs, in the form that nodes accept."""
@@ -174,7 +180,9 @@ class NodeClient:
     def __init__(
         self, *, token: str | None = None, transport: httpx.BaseTransport | None = None
     ) -> None:
-        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        # httpx cannot encode other characters than ASCII. No node has such a token.
+        login = f"Bearer {token}".encode("ascii", "backslashreplace")
+        headers = {b"Authorization": login} if token else {}
         self._client = httpx.Client(
             headers=headers, timeout=CONTROL_TIMEOUT_S, trust_env=False, transport=transport
         )
@@ -287,10 +295,12 @@ class NodeClient:
 
     def delete_all(self, url: str, keys: Sequence[str]) -> None:
         """Delete keys in batches; raises as `put` does."""
-        for first in range(0, len(keys), BATCH_OPERATIONS):
-            batch = keys[first : first + BATCH_OPERATIONS]
-            body = {"operations": [{"op": "delete", "key": key} for key in batch]}
-            self._call("POST", url, "/kv", json=body, timeout_s=DUMP_TIMEOUT_S)
+        delete_in_batches(
+            keys,
+            lambda body: self._call("POST", url, "/kv", json=body, timeout_s=DUMP_TIMEOUT_S),
+            BATCH_OPERATIONS,
+            TooLargeError,
+        )
 
     @_of_a_node
     def quorum(self, leader_url: str) -> tuple[int, int]:
@@ -319,6 +329,7 @@ class NodeClient:
         if not 0 <= delays.min_delay_ms <= delays.max_delay_ms < math.inf:
             msg = f"invalid delay range: {delays}"
             raise ValueError(msg)
+        delays.of(delays.links)  # fails here if a link is malformed
         return delays
 
     def set_delays(
@@ -344,7 +355,9 @@ class NodeClient:
         """When the cluster's nodes acknowledge a write: "fsync", "memory", or "mixed"."""
         leader = self._call("GET", leader_url, "/health")
         links = self._call("GET", leader_url, "/admin/links")["links"].values()
-        durable = {bool(node.get("durable")) for node in (leader, *links)}
+        # It is null for a follower that has not connected to this leader yet.
+        known = [link for link in links if link.get("durable") is not None]
+        durable = {bool(node.get("durable")) for node in (leader, *known)}
         if len(durable) > 1:
             return "mixed"
         return "fsync" if durable == {True} else "memory"
@@ -388,6 +401,11 @@ class NodeClient:
             return self._client.request(method, url + path, **options)
         except (httpx.InvalidURL, UnicodeError) as error:  # UnicodeError: of an invalid host name
             raise ClusterError(f"{url} is not a valid URL: {error}") from error
+        except httpx.LocalProtocolError:  # its message has the token
+            raise RefusedError(
+                f"{TOKEN_VARIABLE} cannot be sent to {url}. Remove any line break, control "
+                "character or trailing space from it."
+            ) from None
         except httpx.HTTPError as error:
             reason = str(error) or type(error).__name__
             is_harmless = method == "GET" or isinstance(error, _UNSENT)
@@ -431,6 +449,23 @@ class NodeClient:
                 raise refusal_of(message, error)
             raise kind(message)
         return body
+
+
+def delete_in_batches(
+    keys: Iterable[str],
+    post: Callable[[Mapping[str, object]], object],
+    size: int,
+    too_large: type[Exception],
+) -> None:
+    """Post batches of deletions, and halve their size whenever ``post`` raises ``too_large``."""
+    remaining = iter(keys)
+    while batch := [*islice(remaining, size)]:
+        try:
+            post({"operations": [{"op": "delete", "key": key} for key in batch]})
+        except too_large:
+            if not (size := len(batch) // 2):
+                raise
+            remaining = chain(batch, remaining)
 
 
 def ask_at_once(urls: Collection[str], ask: Callable[[str], R]) -> dict[str, R | ClusterError]:

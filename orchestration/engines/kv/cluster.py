@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, ClassVar
 
-from orchestration.analysis.links import Link, range_of
+from orchestration.analysis.links import Link
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.local import check_rule
 from orchestration.engines.interface.capabilities import ForceRequiredError
@@ -114,7 +114,7 @@ class KvCluster(BaseCluster):
         ack = self._control.ack(self.leader_url)
         delays = self._control.delays(self.leader_url)
         links = delays.of(self.follower_urls)
-        delay_ms = range_of(links) if links else delays.range_ms
+        delay_ms = delays.range_over(self.follower_urls)
         return ClusterInfo(ack, delay_ms, delays.delay_model, links=links)
 
     def positions(self) -> Positions:

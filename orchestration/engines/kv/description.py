@@ -83,7 +83,7 @@ def describe_target(target: Target, control: NodeClient) -> dict[str, Any]:
         "leader_url": target.leader_url,
         "write_quorum": quorum,
         "followers": len(positions.links),
-        "delay_ms": [delays.min_delay_ms, delays.max_delay_ms],
+        "delay_ms": [*delays.range_over(urls)],
         "delay_model": delays.delay_model,
         "last_seq": positions.last_seq,
         "stable_seq": positions.stable_seq,
@@ -104,5 +104,6 @@ def _describe_link(link: Link) -> dict[str, Any]:
         "position": link.contiguous,
         "holes": link.holes,
         "connected": link.is_connected,
+        "learner": link.is_learner,
         "detail": link.detail,
     }

@@ -74,6 +74,7 @@ class LocalKvCluster(KvCluster, LocalCluster):
         # Other commands recognize a node by its environment, which a forked one does not have.
         self.is_forked = not outlives
         self.start_id = ""
+        self.earlier_ports: list[int] = []
         self._inherited = dict(os.environ if environment is None else environment)
 
     @property
@@ -83,6 +84,12 @@ class LocalKvCluster(KvCluster, LocalCluster):
     def _prepare_servers(self) -> None:
         """The nodes need no other program, keep their data after `stop`, and delay their links."""
         self.start_id = secrets.token_hex(8)
+
+    def _choose_ports(self) -> list[int]:
+        """The members of a cluster are stored by URL, so its data works only with its ports."""
+        if self._first_port is None and len(self.earlier_ports) == self.spec.followers + 1 > 1:
+            return self.earlier_ports
+        return super()._choose_ports()
 
     def launch(self, ports: Sequence[int]) -> None:
         settings = node_environments(self.spec, self.context, ports, self.start_id)

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse
-from itertools import compress, islice
+from itertools import compress
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
@@ -31,7 +31,7 @@ from orchestration.engines.interface.probe import (
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.addresses import endpoint
-from orchestration.engines.kv.client import BATCH_OPERATIONS
+from orchestration.engines.kv.client import BATCH_OPERATIONS, delete_in_batches
 from orchestration.engines.kv.inspection import Member
 from orchestration.errors import UsageError
 from orchestration.system import network
@@ -62,6 +62,14 @@ class _Status(msgspec.Struct):
     isolated: bool = False
 
 
+class _Link(msgspec.Struct):
+    durable: bool | None = None
+
+
+class _Links(msgspec.Struct):
+    links: dict[str, _Link]
+
+
 class _Position(msgspec.Struct):
     epoch: int
     seq: int
@@ -75,6 +83,16 @@ class _Failure(msgspec.Struct):
 
 class _MissingKeyError(ProbeError):
     """A key has no value."""
+
+
+class _TooLargeError(ProbeError):
+    """A request exceeds a limit of the node."""
+
+
+_ERROR_TYPES: Final[dict[str, type[ProbeError]]] = {
+    "not_found": _MissingKeyError,
+    "too_large": _TooLargeError,
+}
 
 
 class KvSession:
@@ -96,6 +114,11 @@ class KvSession:
 
     def describe(self) -> ServerInfo:
         level = "after an fsync" if self.status.durable else "from memory"
+        if self.status.durable and self.status.write_quorum:
+            with suppress(ProbeError):  # a proxy may send this request to a follower
+                links = self._call("GET", "/admin/links", _Links).links.values()
+                if any(link.durable is False for link in links):
+                    level = "from memory by some nodes"
         durability = f"k={self.status.write_quorum}, acknowledged {level}"
         return ServerInfo(
             KV.name,
@@ -132,9 +155,9 @@ class KvSession:
     def drop(self) -> None:
         self._scan()
         numbers = compress(range(len(self._present)), self._present)
-        while batch := [*islice(numbers, BATCH_OPERATIONS)]:
-            operations = [{"op": "delete", "key": f"{self._table}:{number}"} for number in batch]
-            self._call("POST", "/kv", dict, {"operations": operations})
+        keys = (f"{self._table}:{number}" for number in numbers)
+        post = partial(self._call, "POST", "/kv", dict)
+        delete_in_batches(keys, post, BATCH_OPERATIONS, _TooLargeError)
         self._present.clear()
 
     def close(self) -> None:
@@ -203,7 +226,7 @@ def _error_of(status: int, body: bytes) -> ProbeError:
     except (ValueError, KeyError):
         reason = "the proxy cannot reach a node" if status in _SYMPTOMS else _NOT_A_NODE
         return ProbeError(symptom, f"{reason} (HTTP {status})", is_definite=False)
-    error_type = _MissingKeyError if failure.code == "not_found" else ProbeError
+    error_type = _ERROR_TYPES.get(failure.code, ProbeError)
     symptom = Symptom.READ_ONLY if failure.code == "not_leader" else symptom
     return error_type(symptom, failure.message, is_definite=failure.definite)
 
@@ -258,6 +281,7 @@ class KvProbe(Probe):
                 with suppress(UsageError):
                     self._tried_ns[self.parse_address(KV, other, "A node's URL")] = 1
         if status.is_open:
+            self.addresses.setdefault(session.server, urlsplit(url).netloc)
             if not status.isolated:  # otherwise it would never learn of its successor
                 self._tried_ns[url] = 0
             return session

@@ -34,6 +34,10 @@ class NoDryRunError(RefusedError):
     """The node runs the first released version, which cannot preview a promotion."""
 
 
+class TooLargeError(RefusedError):
+    """A request exceeds a limit of the node, such as MAX_BATCH_OPERATIONS."""
+
+
 def refusal_of(message: str, error: Mapping[str, Any]) -> RefusedError:
     """Return the most specific exception for the ``error`` object of a response."""
     text = str(error.get("message"))
@@ -41,6 +45,8 @@ def refusal_of(message: str, error: Mapping[str, Any]) -> RefusedError:
         reason = error.get("reason") or _released_reason(text)
         if reason in tuple(Risk):
             return UnsafePromotionError(message, Risk(str(reason)))
+    if error.get("code") == "too_large":
+        return TooLargeError(message)
     if text.startswith("body.dry_run: Extra inputs"):
         return NoDryRunError(message)
     return RefusedError(message)

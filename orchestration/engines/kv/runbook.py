@@ -43,7 +43,8 @@ def runbook(policy: Policy) -> Runbook:
         Step("For a new cluster, set this variable on the leader.", variables, "sh"),
         Step(
             "On an existing cluster, send this request to the leader instead. Replace "
-            "NODE_URL with the leader's URL.",
+            "NODE_URL with the leader's URL. If the nodes have a token, add "
+            '`-H "Authorization: Bearer $CLUSTER_TOKEN"` to every `curl` command.',
             "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
             f"-d '{{\"write_quorum\": {policy.k}}}'",
             "sh",

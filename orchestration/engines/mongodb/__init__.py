@@ -1,8 +1,9 @@
 """The engine mongodb."""
 
+from collections.abc import Mapping
 from typing import Final
 
-from orchestration.engines.interface.address import check_parameters
+from orchestration.engines.interface.address import AddressUse, check_parameters
 from orchestration.engines.interface.engine import (
     OWN_RULE,
     Engine,
@@ -31,6 +32,26 @@ MONGODB_OPTIONS: Final = (
     *("w", "wtimeoutMS", "retryWrites", "retryReads", "uuidRepresentation"),
     *("readPreference", "readPreferenceTags", "maxStalenessSeconds", "localThresholdMS"),
 )
+# A sweep itself reports that it replaces w, readPreference and retries, and a drill retryWrites.
+_MEMBER_SELECTION: Final[Mapping[str, tuple[str, ...]]] = dict.fromkeys(
+    ("readPreferenceTags", "maxStalenessSeconds", "localThresholdMS"), ()
+)
+_UNUSED_BY_DRILLS: Final[Mapping[str, tuple[str, ...]]] = {
+    **dict.fromkeys(("maxPoolSize", "minPoolSize", "maxConnecting", "waitQueueTimeoutMS"), ()),
+    **dict.fromkeys(("serverSelectionTimeoutMS", "timeoutMS"), ()),
+    "serverMonitoringMode": ("poll",),
+    "retryReads": ("false",),
+}
+_UNUSED_OPTIONS: Final[Mapping[AddressUse, Mapping[str, tuple[str, ...]]]] = {
+    "load": _MEMBER_SELECTION,
+    "drill": {
+        **_UNUSED_BY_DRILLS,
+        **_MEMBER_SELECTION,
+        "readPreference": ("primary",),
+        "readConcernLevel": ("local",),
+    },
+    "reader": _UNUSED_BY_DRILLS,
+}
 
 
 class MongoEngine(Engine):
@@ -41,6 +62,9 @@ class MongoEngine(Engine):
         check_parameters(query, self.url_parameters or {}, self.name, option)
         check_connection_string(address, option)
         return address
+
+    def unused_parameters(self, use: AddressUse) -> Mapping[str, tuple[str, ...]]:
+        return _UNUSED_OPTIONS[use]
 
     def cluster_address(self, url: str) -> str:
         hosts = ConnectionString.split(url).hosts.lower().split(",")
@@ -74,8 +98,8 @@ MONGODB: Final = MongoEngine(
             "the secondary and the primary have both flushed the write to their journals (j: true)"
         ),
         "majority": (
-            'a majority of the members have flushed the write to their journals (w: "majority"); '
-            "k=0 stands for w: 1"
+            'a majority of the members have flushed the write to their journals (w: "majority"), '
+            "or only applied it if writeConcernMajorityJournalDefault is false; k=0 stands for w: 1"
         ),
     },
     library="pymongo",
@@ -117,8 +141,10 @@ MONGODB: Final = MongoEngine(
         **dict.fromkeys(MONGODB_OPTIONS, ()),
         "directConnection": ("true", "false"),
     },
+    timeout_parameters="socketTimeoutMS=5000",
     manual=Manual(
         too_few="writes report a `wtimeout` error, but remain on the primary",
         next_leader="The members elect a new primary automatically.",
     ),
+    lag_unit="millisecond",
 )

@@ -282,6 +282,9 @@ class AttachedMongo(MongoServers, AttachedCluster):
         hosts = ConnectionString.split(self.location.url).hosts
         return self.location.url.replace(hosts, ",".join(sorted(hosts.split(","))), 1)
 
+    def server_id(self, url: str) -> object:
+        return self._ask(url, {"hello": 1}).get("me", url)
+
     def has_place(self) -> bool:
         with self._client(self.leader_url) as client:
             names = client[DATABASE].list_collection_names()
@@ -331,9 +334,9 @@ class AttachedMongo(MongoServers, AttachedCluster):
             raise
         followers = sum(m["state"] == SECONDARY and m["name"] in counted for m in status["members"])
         if self.why_fixed():
-            return Quorum(
-                min(status["writeMajorityCount"] - 1, followers), followers, is_fixed=True
-            )
+            k = status["writeMajorityCount"] - 1
+            self._refuse_too_few(k, followers)
+            return Quorum(k, followers, is_fixed=True)
         return Quorum(0, followers)
 
     @property
@@ -344,12 +347,15 @@ class AttachedMongo(MongoServers, AttachedCluster):
         k: int = self._status(self.leader_url)["writeMajorityCount"] - 1
         if not k:
             self.refuse_for("the primary alone is a majority. Add a voting secondary")
-        if k > (followers := self.quorum().followers):
+        self._refuse_too_few(k, self.quorum().followers)
+        return k
+
+    def _refuse_too_few(self, k: int, followers: int) -> None:
+        if k > followers:
             self.refuse_for(
                 f"w=majority waits for {count(k, 'secondary')}, but the run can count on "
                 f"{followers}. Start those that are down, or include excluded ones with --replica"
             )
-        return k
 
     def only_quorums(self) -> tuple[int, ...]:
         return (0, self._majority_quorum()) if self._compares_majority else ()
@@ -375,13 +381,19 @@ class AttachedMongo(MongoServers, AttachedCluster):
         return int(metrics["getLastError"]["wtime"]["num"])
 
     def replicas(self) -> list[Replica]:
-        members = self._ask(self.leader_url, {"replSetGetConfig": 1})["config"]["members"]
-        configs = {member["host"]: member for member in members}
+        configs, status = self._configs(), self._status(self.leader_url)
+        secondaries = [configs[m["name"]] for m in status["members"] if m["state"] == SECONDARY]
+        # If the others are too few for the URL's w=majority, writes wait for unfit members too.
+        fit = sum(not _why_unfit(member) for member in secondaries)
+        needs_voters = self.why_fixed() and fit < status["writeMajorityCount"] - 1
         return [
-            Replica(member["name"], _why_unfit(configs[member["name"]]))
-            for member in self._status(self.leader_url)["members"]
-            if member["state"] == SECONDARY
+            Replica(member["host"], "" if needs_voters and member["votes"] else _why_unfit(member))
+            for member in secondaries
         ]
+
+    def _configs(self) -> dict[str, Any]:
+        members = self._ask(self.leader_url, {"replSetGetConfig": 1})["config"]["members"]
+        return {member["host"]: member for member in members}
 
     def caveats(self) -> list[str]:
         sentences = []
@@ -407,9 +419,12 @@ class AttachedMongo(MongoServers, AttachedCluster):
         return sentences
 
     def positions(self) -> Positions:
-        (leader, followers), counted = super().positions(), self.counted()
+        (leader, followers), shown = super().positions(), {*self.counted()}
+        if self._counted is None:  # only a run ignores members that were down at its start
+            fit = {host for host, member in self._configs().items() if not _why_unfit(member)}
+            shown |= {follower.name for follower in followers if follower.position is None} & fit
         return Positions(
-            leader, tuple(follower for follower in followers if follower.name in counted)
+            leader, tuple(follower for follower in followers if follower.name in shown)
         )
 
     def revealed(self) -> Revealed:

@@ -55,7 +55,6 @@ _MIN_PAUSE_S: Final = 0.001
 # These replace the options of the URL.
 _OVERRIDES: Final[Mapping[str, Any]] = {
     **NO_RETRIES,
-    "socketTimeoutMS": RESPONSE_TIMEOUT_S * 1_000,
     "serverSelectionTimeoutMS": 0,  # only the login waits for a member
     "serverMonitoringMode": "poll",  # streaming takes two threads and two sockets per member
     "maxPoolSize": 1,
@@ -126,7 +125,7 @@ class MongoSession:
         # The primary alone may satisfy a custom write concern.
         replication: Replication | None = None
         if w == "majority" or revealed.quorum is not None:
-            replication = "asynchronous" if w == "1" else "synchronous"
+            replication = "asynchronous" if revealed.quorum == 0 else "synchronous"
         return ServerInfo(
             MONGODB.name,
             f"MongoDB {version}",
@@ -315,9 +314,17 @@ class MongoProbe(Probe):
         self._members: list[str] = []
 
     def connect(self, *, for_writes: bool) -> Session:
+        return self._connect(RESPONSE_TIMEOUT_S, for_writes=for_writes)
+
+    def connect_as_application(self) -> Session:
+        timeout_s = float(self._parts.options.get("sockettimeoutms", 0)) / 1_000
+        return self._connect(timeout_s or RESPONSE_TIMEOUT_S, for_writes=True)
+
+    def _connect(self, timeout_s: float, *, for_writes: bool) -> Session:
         start_s = time.monotonic()
         is_direct = self._parts.is_direct
         overrides = {**_OVERRIDES, **(_WRITER_OVERRIDES if for_writes else {})}
+        overrides["socketTimeoutMS"] = timeout_s * 1_000
         with _probe_errors(is_definite=True):
             url = self.url if is_direct else self._seed_list()
             client = create_client(url, self.secret, 0, is_direct=is_direct, **overrides)

@@ -4,9 +4,12 @@
 """
 
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
+from urllib.parse import unquote
 
+from orchestration.engines.interface.address import AddressUse
 from orchestration.engines.interface.engine import (
     Engine,
     Manual,
@@ -30,6 +33,16 @@ class MysqlFamily(Engine):
         from orchestration.engines.mysql.address import check_address  # noqa: PLC0415 - on demand
 
         return check_address(address, "MySQL and MariaDB", option)
+
+    def cluster_address(self, url: str) -> str:
+        """Servers on one host can differ in their socket alone."""
+        sockets = re.findall(r"[?&](?:unix_)?socket=([^&]*)", url)
+        return " ".join([super().cluster_address(url), *map(unquote, sockets)])
+
+    def unused_parameters(self, use: AddressUse) -> Mapping[str, tuple[str, ...]]:
+        from orchestration.engines.mysql import address  # noqa: PLC0415 - on demand
+
+        return address.unused_parameters(use)
 
     def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:
         from orchestration.load.contract.mysql import url  # noqa: PLC0415 - on demand
@@ -108,6 +121,8 @@ MARIADB: Final = MysqlFamily(
         "MYSQL_PWD": "DATABASE_PASSWORD",
     },
     has_sql=True,
+    without_fallback=("rpl_semi_sync_master_timeout=4294967295",),
+    timeout_parameters="read_timeout=5",
     read_only_remedy="Discard a connection after error 1290.",
     manual=Manual(
         too_few=(
@@ -156,6 +171,7 @@ MYSQL: Final = replace(
     settings={
         name.replace("master", "source"): values for name, values in MARIADB.settings.items()
     },
+    without_fallback=("rpl_semi_sync_source_timeout=4294967295",),
     leader_noun="source",
     manual=Manual(
         too_few=(

@@ -9,12 +9,18 @@ import getpass
 import math
 import os
 import re
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
-from orchestration.engines.interface.address import check_named_file, check_parameters, scheme_of
+from orchestration.engines.interface.address import (
+    AddressUse,
+    check_named_file,
+    check_parameters,
+    scheme_of,
+)
 from orchestration.errors import UsageError
 from orchestration.input_files import CERTIFICATE, CREDENTIALS, read_bytes
 from orchestration.load.contract.mysql.url import (
@@ -34,6 +40,7 @@ from orchestration.system.encoding import to_utf8
 USER: Final = "quorumeter"
 OPTION_FILE: Final = "~/.my.cnf"
 GROUP: Final = "client"
+_SESSION_ATTRIBUTES: Final = "target_session_attrs"
 # Parameters that ask for what Quorumeter does anyway, or that cannot affect its statements.
 NEUTRAL_PARAMETERS: Final = {
     "charset": ("utf8mb4",),
@@ -41,9 +48,12 @@ NEUTRAL_PARAMETERS: Final = {
     "useUnicode": ("true",),
     "allowPublicKeyRetrieval": ("true",),
     "serverTimezone": (),
+    # No MySQL driver has this parameter of libpq. It says that clients skip a read-only host.
+    _SESSION_ATTRIBUTES: ("read-write", "primary"),
 }
-# The login timeouts of PyMySQL and of JDBC, with their units per second. Only a drill needs them.
-TIMEOUT_UNITS: Final = {"connect_timeout": 1, "connecttimeout": 1_000}
+# The timeouts of PyMySQL and of JDBC, with their units per second. Only a drill needs them.
+LOGIN_TIMEOUTS: Final = {"connect_timeout": 1, "connecttimeout": 1_000}
+READ_TIMEOUTS: Final = {"read_timeout": 1, "sockettimeout": 1_000}
 _BEFORE_COMMENT: Final = re.compile(r"""(?:"[^"]*"|'[^']*'|[^#])*""")
 
 
@@ -64,12 +74,24 @@ class Address:
 
     @property
     def timeout_s(self) -> int:
-        return max((timeout_s_of(*pair) or 0 for pair in self.options.others), default=0)
+        return self._longest_s(LOGIN_TIMEOUTS)
+
+    @property
+    def read_timeout_s(self) -> int:
+        return self._longest_s(READ_TIMEOUTS)
+
+    @property
+    def skips_read_only(self) -> bool:
+        return any(name.lower() == _SESSION_ATTRIBUTES for name, _ in self.options.others)
+
+    def _longest_s(self, names: Collection[str]) -> int:
+        named = [pair for pair in self.options.others if pair[0].lower() in names]
+        return max((timeout_s_of(*pair) or 0 for pair in named), default=0)
 
 
 def timeout_s_of(name: str, value: str) -> int | None:
-    """Return the login timeout that a URL parameter sets, rounded up; 0 stands for no limit."""
-    unit = TIMEOUT_UNITS.get(name.lower())
+    """Return the timeout that a URL parameter sets, rounded up; 0 stands for no limit."""
+    unit = (LOGIN_TIMEOUTS | READ_TIMEOUTS).get(name.lower())
     return math.ceil(int(value) / unit) if unit and re.fullmatch("[0-9]{1,7}", value) else None
 
 
@@ -85,6 +107,12 @@ def check_address(address: str, engine: str, option: str) -> str:
         return address
     # This makes a missing file an error, so that no server is guessed.
     return f"{address}{'&' if '?' in address else '?'}read_default_file={OPTION_FILE}"
+
+
+def unused_parameters(use: AddressUse) -> dict[str, tuple[str, ...]]:
+    """See `Engine.unused_parameters`."""
+    timeouts = LOGIN_TIMEOUTS | READ_TIMEOUTS if use == "load" else {}
+    return dict.fromkeys(("serverTimezone", *timeouts), ())
 
 
 def resolve(address: str) -> Address:
@@ -105,7 +133,7 @@ def resolve(address: str) -> Address:
     except ValueError as problem:
         raise UsageError(f"{problem}.") from None
     unsupported = [name for name, _ in from_file.others if is_about_tls(name)]
-    is_tls_requested = options.mode not in {None, TlsMode.DISABLED}
+    is_tls_requested = options.mode not in {None, TlsMode.DISABLED, TlsMode.PREFERRED}
     if unsupported and is_tls_requested:
         raise UsageError(
             f"{path} sets {unsupported[0]}, which Quorumeter does not support. Remove it, or name "

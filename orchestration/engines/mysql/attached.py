@@ -50,6 +50,9 @@ STATEMENTS = (
 IGNORES_READ_ONLY = re.compile(
     r"GRANT .*\b(ALL PRIVILEGES|SUPER|CONNECTION_ADMIN|READ_ONLY ADMIN)\b.* ON \*\.\*"
 )
+ACKNOWLEDGES = """
+SHOW GLOBAL STATUS WHERE Variable_name RLIKE 'semi_sync_(slave|replica)_status' AND Value = 'ON'
+"""
 FILTERED = f"{safety.FILTERED}. Use a staging system without that filter"
 
 
@@ -112,17 +115,22 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         is_mariadb = "MariaDB" in self._ask(url, "SELECT version()")[0][0]
         spelling = "ALL SLAVES STATUS" if is_mariadb else "REPLICA STATUS"
         try:
-            return with_mariadb_names(self._show(url, spelling, "SLAVE STATUS"))
+            rows = self._show_all(url, spelling, "SLAVE STATUS")
         except ClusterError as problem:
             if error_code(problem) in DENIED:
                 return None
             raise
+        # Of several channels, one that runs makes the server a replica.
+        return max(map(with_mariadb_names, rows), key=_is_replicating, default={})
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
         addresses = self.location.follower_urls
         urls = [url_of(resolve_replica(url, self._address), url) for url in addresses]
         return {url: url for url in urls}
+
+    def server_id(self, url: str) -> object:
+        return self._ask(url, record.SERVER_ID)
 
     def _describe_connection(self) -> list[str]:
         address = self._address
@@ -165,6 +173,11 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def examine(self) -> None:
         self._refuse_unprepared()
         self._refuse_filter()
+        # An administrator could write there, but `remove_place` would not.
+        if reason := self._why_not_primary(self.leader_url):
+            raise ClusterError(
+                f"{reason} Use the URL of a {self.engine.leader_noun} that accepts writes."
+            )
 
     def _refuse_unprepared(self) -> None:
         """List all missing prerequisites at once, with the statements that provide them."""
@@ -247,6 +260,16 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def configured_quorum(self) -> int:
         # The product of a count and a switch, or the switch alone.
         return math.prod(self._settings_now().values())
+
+    def fallback(self) -> str:
+        k = self.configured_quorum()
+        if not k or self._semi_sync()["status"] == "ON":
+            return ""
+        return (
+            f"The cluster has k={k}, but replication is asynchronous, because the "
+            f"{self.engine.leader_noun} has stopped waiting for its replicas. Until enough of them "
+            "have caught up, a failover can lose acknowledged writes."
+        )
 
     def revealed(self) -> Revealed:
         return reveal(lambda query: self._ask(self.leader_url, query))
@@ -363,7 +386,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         (source,) = self._ask(
             self.leader_url, "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit"
         )
-        replicas = [self._ask(url, "SELECT @@sync_relay_log")[0][0] for url in self.follower_urls]
+        urls = [url for url in self.follower_urls if self._ask(url, ACKNOWLEDGES)]
+        replicas = [self._ask(url, "SELECT @@sync_relay_log")[0][0] for url in urls]
         has_all = len(replicas) >= self.quorum().followers
         return "fsync" if has_all and {*source, *replicas} == {1} else "memory"
 

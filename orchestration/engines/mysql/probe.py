@@ -8,7 +8,7 @@ import random
 import re
 import socket
 import ssl
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -88,8 +88,11 @@ class MysqlSession:
         except ProbeError:
             self.close()
             raise
+        self.set_timeout(RESPONSE_TIMEOUT_S)
+
+    def set_timeout(self, timeout_s: float) -> None:
         # PyMySQL has no public way to change it.
-        self._client._read_timeout = RESPONSE_TIMEOUT_S  # type: ignore[attr-defined]  # noqa: SLF001
+        self._client._read_timeout = timeout_s  # type: ignore[attr-defined]  # noqa: SLF001
 
     def describe(self) -> ServerInfo:
         revealed = reveal(self._select)
@@ -218,7 +221,8 @@ class MysqlProbe(Probe):
         self.place = f"the table {self._database}.{table}"
         self.by_hand = f"DROP TABLE IF EXISTS {database}.{table}"
         address = resolve(url)
-        self.host_timeout_s = address.timeout_s
+        self.host_timeout_s, self.skips_read_only = address.timeout_s, address.skips_read_only
+        self._read_timeout_s = address.read_timeout_s or RESPONSE_TIMEOUT_S
         try:
             self._connectors = [Connector(server, secret) for server in address.servers]
         except ValueError as problem:
@@ -235,15 +239,25 @@ class MysqlProbe(Probe):
         return address
 
     def connect(self, *, for_writes: bool) -> Session:
-        return self._connect(for_writes=for_writes, accepts_read_only=False)
+        return self._connect(self._connectors, for_writes=for_writes, accepts_read_only=False)
 
     def connect_as_application(self) -> Session:
-        session = self._connect(for_writes=True, accepts_read_only=len(self._connectors) == 1)
+        return self._connect_as_application(self._connectors)
+
+    def logins_per_host(self) -> Sequence[Callable[[], Session]]:
+        hosts = self._connectors
+        return [partial(self._connect_as_application, [host]) for host in hosts if hosts[1:]]
+
+    def _connect_as_application(self, hosts: Sequence[Connector]) -> Session:
+        skips = len(self._connectors) > 1 or self.skips_read_only
+        session = self._connect(hosts, for_writes=True, accepts_read_only=not skips)
         session.avoids_read_only = False
+        session.set_timeout(self._read_timeout_s)
         return session
 
-    def _connect(self, *, for_writes: bool, accepts_read_only: bool) -> MysqlSession:
-        hosts = self._connectors
+    def _connect(
+        self, hosts: Sequence[Connector], *, for_writes: bool, accepts_read_only: bool
+    ) -> MysqlSession:
         scheme = self.url.partition("://")[0]
         # In these modes, JDBC chooses at random. The first host of "replication" is the primary.
         if scheme.endswith(":loadbalance"):

@@ -129,14 +129,18 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
     def _replication(self, url: str) -> dict[str, Any]:
         """Return a server's replication status, with MariaDB's column names; empty for none."""
 
-    def _show(self, url: str, what: str, *other_spellings: str) -> dict[str, Any]:
-        """The first row of a SHOW statement, in the first spelling that the server knows."""
+    def _show(self, url: str, *spellings: str) -> dict[str, Any]:
+        """The first row of `_show_all`."""
+        return next(iter(self._show_all(url, *spellings)), {})
+
+    def _show_all(self, url: str, what: str, *other_spellings: str) -> list[dict[str, Any]]:
+        """The rows of a SHOW statement, in the first spelling that the server knows."""
         try:
-            return next(iter(self._ask_by_name(url, f"SHOW {what}")), {})
+            return self._ask_by_name(url, f"SHOW {what}")
         except ClusterError as problem:
             if not other_spellings or error_code(problem) != PARSE_ERROR:
                 raise
-        return self._show(url, *other_spellings)
+        return self._show_all(url, *other_spellings)
 
     def _semi_sync(self) -> dict[str, str]:
         """The primary's status variables on its waits, by the end of their names: "no_tx"."""

@@ -91,7 +91,8 @@ def runbook(policy: Policy) -> Runbook:
         ),
         loss_causes=(
             f"Either `{dialect.timeout}` expired before the failover, or the promoted replica had "
-            "not received and applied every acknowledged commit."
+            "not received and applied every acknowledged commit. To prevent the former, fence the "
+            f"old {source} before that timeout, or raise it."
         ),
         conditions=tuple(_conditions(dialect, planned)),
         failover=() if policy.is_existing else _failover(policy, dialect),

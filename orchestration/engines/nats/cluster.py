@@ -83,7 +83,8 @@ class NatsCluster(ElectingCluster):
         """Use a short timeout, because no server responds during an election."""
         (answer,) = _ask_all(url, [(f"{API}.STREAM.INFO.{STREAM}", b"")], ELECTION_POLL_S)
         names = {node.url: node.node_id for node in self.nodes}
-        return bool((json.loads(answer).get("cluster") or {}).get("leader") == names[url])
+        leader = (json.loads(answer).get("cluster") or {}).get("leader")
+        return not self.spec.followers or leader == names[url]  # a single server names no leader
 
     def set_quorum(self, k: int) -> None:
         """Also find the current leader, because the servers may have elected a new one."""

@@ -23,6 +23,14 @@ MODES: dict[str, tuple[str | bool, bool]] = {
     "strict": (True, True),
 }
 _KEYS = ("synchronous_mode", "synchronous_mode_strict", "synchronous_node_count")
+# Without its synchronous mode, Patroni falls back to a list that the owner has set.
+_TURN_OFF = ("-s synchronous_mode=off", "-p synchronous_standby_names=null")
+# Patroni's YAML continues a long value on lines that are indented further.
+_SAVED_NAMES = """\
+names() {{ awk 'match($0, /[^ ]/) <= depth {{ exit }} depth {{ $1 = $1; printf " %s", $0 }}
+  $1 == "synchronous_standby_names:" {{ depth = RSTART; sub(/[^:]*: */, ""); printf "%s", $0 }}
+  ' {file}; }}
+"""
 _CHOOSE_STRICT = """\
 eligible=$(patronictl list --format tsv |
   awk '/\\tstreaming/ && !/nosync|replicatefrom|sync_priority.?: 0/ { n++ } END { print n + 0 }')
@@ -46,8 +54,7 @@ def runbook(policy: Policy) -> Runbook:
     unblock = Step(
         "Waiting commits complete in Patroni's next cycle. Commits are then unprotected until you "
         f"set `synchronous_mode={_mode(change)}` in the same way.",
-        # Without its synchronous mode, Patroni falls back to a list that the owner has set.
-        _edit("-s synchronous_mode=off", "-p synchronous_standby_names=null"),
+        _edit(*_TURN_OFF),
         "sh",
     )
     return Runbook(
@@ -199,7 +206,7 @@ def _save(policy: Policy) -> Step:
 def _apply(change: Change) -> Step:
     policy, text = change.policy, "Apply the setting. No restart is needed."
     if not policy.k:
-        return Step(text, _edit("-s synchronous_mode=off"), "sh")
+        return Step(text, _edit(*_TURN_OFF), "sh")
     if _is_quorum_mode(change):
         text += " Quorum mode requires Patroni 4.0 or later."
     preparation, strict = "", "false"
@@ -239,6 +246,10 @@ def _restore(change: Change) -> Step:
     options = [f'-s "{key}=$(saved {key})"' for key in _KEYS]
     if change.sets_level:
         options.append('-p "synchronous_commit=$(saved synchronous_commit)"')
+    preparation = ""
+    if not change.policy.k:
+        preparation = _SAVED_NAMES.format(file=file)
+        options.append('-p "synchronous_standby_names=$(names)"')
     text = "Restore these settings from the file that was saved before the change."
     if change.before.k is not None:
         text += f" The cluster then had k={change.before.k}."
@@ -246,7 +257,7 @@ def _restore(change: Change) -> Step:
         f'saved() {{ sed -n "s/^ *$1: //p" {file}; }}\n'
         f"grep -q . {file} && {_edit(*options)} &&\n  mv {file} {file}.restored"
     )
-    return Step(text, code, "sh")
+    return Step(text, preparation + code, "sh")
 
 
 def _edit(*options: str) -> str:

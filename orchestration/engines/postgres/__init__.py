@@ -1,9 +1,10 @@
 """The engine postgres."""
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
-from orchestration.engines.interface.address import without_driver
+from orchestration.engines.interface.address import AddressUse, without_driver
 from orchestration.engines.interface.engine import (
     Engine,
     Manual,
@@ -39,6 +40,11 @@ class Postgres(Engine):
         from orchestration.engines.postgres.address import parse  # noqa: PLC0415 - keeps --help fast
 
         return parse(address, option)
+
+    def unused_parameters(self, use: AddressUse) -> Mapping[str, tuple[str, ...]]:
+        from orchestration.engines.postgres import address  # noqa: PLC0415 - keeps --help fast
+
+        return address.unused_parameters(use)
 
     def cluster_address(self, url: str) -> str:
         from orchestration.engines.postgres import address  # noqa: PLC0415 - keeps --help fast
@@ -156,6 +162,7 @@ POSTGRES: Final = Postgres(
         "Discard a connection after error 25006. With libpq, also set "
         "`target_session_attrs=read-write`."
     ),
+    timeout_parameters="tcp_user_timeout=5000&keepalives_idle=2&keepalives_interval=1",
     dead_host_settings=(
         "`tcp_user_timeout` and keepalives if the driver has them, or else a deadline that closes "
         "the connection without canceling the query"

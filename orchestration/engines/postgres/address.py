@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode
 
 from orchestration.engines.interface.address import (
+    AddressUse,
     check_parameters,
     join_host,
     scheme_of,
@@ -86,6 +87,18 @@ def parse(address: str, option: str, *, keeps_routing: bool = False) -> str:
         if keeps_routing or name != "load_balance_hosts"
     }
     return address if scheme_of(address) and parameters == explicit else _url_of(parameters)
+
+
+def unused_parameters(use: AddressUse) -> dict[str, tuple[str, ...]]:
+    """See `Engine.unused_parameters`."""
+    unused: dict[str, tuple[str, ...]] = dict.fromkeys(_DRIVER_TUNING, ())
+    if use != "load":
+        return unused | {"loadBalanceHosts": ("true", "false")}
+    return unused | {
+        "loadBalanceHosts": ("false",),
+        "load_balance_hosts": ("disable",),
+        "targetServerType": ("primary", "master", "any", "preferPrimary"),
+    }
 
 
 def with_environment(url: str, option: str) -> str:

@@ -67,6 +67,8 @@ NOT_WRITABLE = {
         "the role {user} is not allowed to create a schema. Run GRANT CREATE ON DATABASE "
         "{database} TO {user}"
     ),
+}
+SETTINGS_HIDDEN = {
     "NOT pg_has_role('pg_read_all_settings', 'USAGE')": (
         "the role {user} is not allowed to read the settings. Run GRANT pg_monitor TO {user}"
     ),
@@ -105,7 +107,8 @@ SELECT application_name, pid, sync_state,
     SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical'),
   (flush_lsn - '0/0')::bigint, (replay_lsn - '0/0')::bigint,
   CASE WHEN replay_lsn < flush_lsn
-    THEN extract(epoch FROM replay_lag - coalesce(flush_lag, '0')) END
+    THEN extract(epoch FROM replay_lag - coalesce(flush_lag, '0')) END,
+  state = 'catchup'
 FROM pg_stat_replication ORDER BY application_name, pid
 """
 SETTINGS = """
@@ -163,6 +166,7 @@ class Receiver(NamedTuple):
     flushed: int | None
     replayed: int | None
     unapplied_s: float | None
+    is_catching_up: bool = False
 
     @property
     def is_delayed(self) -> bool:
@@ -188,15 +192,16 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     @cached_property
     def follower_urls(self) -> Mapping[str, str]:
-        """The servers of ``--follower``. An address with several hosts may include the primary."""
-        urls: dict[str, str] = {}
-        for address in self.location.follower_urls:
-            servers = server_urls(address, of_standbys=True)
-            if len(servers) > 1:
-                primary = host_and_port(self.leader_url)
-                servers = [url for url in servers if host_and_port(url) != primary]
-            urls |= {url: url for url in servers}
-        return urls
+        """The servers of ``--follower``, which may include the primary."""
+        return {
+            url: url
+            for address in self.location.follower_urls
+            for url in server_urls(address, of_standbys=True)
+            if host_and_port(url) != host_and_port(self.leader_url)
+        }
+
+    def server_id(self, url: str) -> object:
+        return self._ask(url, ROLE)
 
     def _find_primary(self, urls: Sequence[str]) -> str:
         """Ask all servers, since libpq would take the first primary and miss a second one."""
@@ -242,6 +247,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         self.create_table(self.follower_urls, *comments)
 
     def examine(self) -> None:
+        self.refuse(NOT_WRITABLE)
         self.refuse_for(safety.why_unsafe(lambda sql: self._ask(self.leader_url, sql)[0], TABLE))
         if self.context.planned_quorums and self.setting():
             self._refuse_pending_edits()
@@ -315,7 +321,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def quorum(self) -> Quorum:
         """How many standbys this user's commits wait for, and how many are connected."""
-        self.refuse(NOT_READABLE | NOT_WRITABLE)
+        self.refuse(NOT_READABLE | SETTINGS_HIDDEN)
         if self.location.quorum_command and (reason := self._first_true(NOT_WAITING)):
             self.refuse_for(f"{reason}, so no k would take effect. Set it to on")
         standbys = len(self._counted_standbys())
@@ -334,7 +340,10 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         for receiver in self.receivers():
             delay_s = float(receiver.unapplied_s or 0) if receiver.is_delayed else None
             state = StandbyState(
-                name=receiver.name, sync_state=receiver.sync_state, apply_delay_s=delay_s
+                name=receiver.name,
+                sync_state=receiver.sync_state,
+                apply_delay_s=delay_s,
+                is_catching_up=receiver.is_catching_up,
             )
             if receiver.is_standby:
                 standbys.append(state)
@@ -374,6 +383,9 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             for r in self.receivers()
             if r.is_standby
         ]
+
+    def absent_names(self) -> list[str]:
+        return [name for name in self.replication().missing if name != MARK]
 
     def refuse(self, conditions: Mapping[str, str]) -> None:
         """Raise `ClusterError` for the first condition that is true."""

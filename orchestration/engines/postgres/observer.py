@@ -57,6 +57,10 @@ FROM pg_db_role_setting CROSS JOIN unnest(setconfig) AS setting
   LEFT JOIN pg_database ON pg_database.oid = setdatabase
 WHERE setting LIKE 'synchronous\\_commit=%' ORDER BY 2, 3
 """
+HIDES_SERVER_LEVEL = """
+SELECT source IN ('database', 'user', 'database user', 'client') FROM pg_settings
+WHERE name = 'synchronous_commit'
+"""
 WAITING_COMMITS = "SELECT pid, query_start FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 # A commit that is still waiting after this long counts as blocked.
 BLOCKED_S = 2.0
@@ -81,6 +85,7 @@ class WatchedPostgres(AttachedPostgres):
             state,
             overrides=[_describe_override(*row) for row in overrides],
             override_levels=[value for value, _, _ in overrides],
+            hides_server_level=self._ask(self.leader_url, HIDES_SERVER_LEVEL)[0][0],
             blocked_commits=self._blocked_commits(),
             revealed=self.revealed(),
         )

@@ -3,6 +3,7 @@
 import math
 import re
 from collections.abc import Callable
+from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
 Ask = Callable[[str], list[tuple[Any, ...]]]
@@ -46,6 +47,11 @@ _QUANTITY: Final = re.compile(r"\s*(0x[\da-fA-F]+|[-+]?[\d.]+(?:[eE][-+]?\d+)?)?
 _COMPLETED: Final = frozenset(
     {"DateStyle", "TimeZone", "log_timezone", "default_text_search_config", "client_encoding"}
 )
+# By setting: a pattern of words that mean the same, and the one by which they are compared.
+_SYNONYMS: Final = {
+    "wal_compression": {"pglz": "on"},
+    "DateStyle": {r"\beuro\w*": "dmy", r"\b(us|noneuro\w*)": "mdy"},
+}
 
 
 class Setting(NamedTuple):
@@ -60,7 +66,9 @@ class Setting(NamedTuple):
 
     @property
     def is_pending(self) -> bool:
-        written = self.in_files.lower()
+        written, in_force = self.in_files.lower(), self.in_force.lower()
+        for pattern, word in _SYNONYMS.get(self.name, {}).items():
+            written, in_force = re.sub(pattern, word, written), re.sub(pattern, word, in_force)
         if self.vartype in {"integer", "real"}:
             rounding = 0.5 if self.vartype == "integer" else 0
             return not math.isclose(
@@ -71,10 +79,11 @@ class Setting(NamedTuple):
             for value, spellings in ("on", ("true", "yes", "1")), ("off", ("false", "no", "0")):
                 if any(spelling.startswith(written) for spelling in spellings):
                     written = value
-            return written in choices and written != self.in_force.lower()
+            return written in choices and written != in_force
         if self.name in _COMPLETED:
-            return not all(word in self.in_force.lower() for word in re.findall(r"\w+", written))
-        return self.in_files.rstrip("/") != self.in_force.rstrip("/")
+            return not all(word in in_force for word in re.findall(r"\w+", written))
+        # The server simplifies a path, as from "./log/" to "log".
+        return PurePosixPath(self.in_files) != PurePosixPath(self.in_force)
 
     def _written_number(self) -> float:
         """Return the value of the files in the setting's own unit; NaN if it is invalid."""

@@ -5,7 +5,7 @@ import re
 import selectors
 import time
 from collections import defaultdict, deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -50,6 +50,9 @@ _SERVER: Final = (
 _UPTIME_S: Final = "extract(epoch FROM now() - pg_postmaster_start_time())"
 # Pgpool-II would otherwise send a writer's SELECT to a standby.
 _TO_PRIMARY: Final = "/*NO LOAD BALANCE*/ "
+# Only a warning shows that a commit's wait was canceled. The setting ends with the transaction, but
+# after that wait, so a pooler cannot pass it on.
+_SHOW_WARNINGS: Final = "set_config('client_min_messages', 'warning', true)"
 _SETTINGS: Final = ("server_version", "synchronous_commit", "synchronous_standby_names")
 _MAY_CREATE: Final = (
     "SELECT has_schema_privilege(current_schema(), 'CREATE'), format('GRANT USAGE, CREATE ON "
@@ -177,9 +180,9 @@ class PostgresSession:
     def write(self, number: int) -> None:
         canceled_waits = self._canceled_waits
         # A pooler can send each transaction of one connection to another server.
-        (self.server,) = self._query(
+        self.server, _ = self._query(
             f"INSERT INTO {self._table} VALUES ({number}) "  # noqa: S608 - our own name
-            f"ON CONFLICT (n) DO UPDATE SET n = excluded.n RETURNING {_SERVER}"
+            f"ON CONFLICT (n) DO UPDATE SET n = excluded.n RETURNING {_SERVER}, {_SHOW_WARNINGS}"
         )
         if self._canceled_waits > canceled_waits:
             raise self._failure("the wait for synchronous standbys was canceled", Symptom.TIMED_OUT)
@@ -281,6 +284,15 @@ class PostgresProbe(Probe):
         servers = self._servers if for_writes else [conninfo_to_dict(self.url)]
         if self._is_balanced:
             servers = random.sample(servers, len(servers))
+        return self._first_of(servers, for_writes=for_writes, is_measured=is_measured)
+
+    def logins_per_host(self) -> Sequence[Callable[[], Session]]:
+        log_in = partial(self._first_of, for_writes=True, is_measured=False)
+        return [partial(log_in, [server]) for server in self._servers if self._servers[1:]]
+
+    def _first_of(
+        self, servers: Sequence[dict[str, Any]], *, for_writes: bool, is_measured: bool
+    ) -> Session:
         log_in = partial(self._log_in, for_writes=for_writes, is_measured=is_measured)
         session = first_session((partial(log_in, server) for server in servers), self.skipped)
         self.uptimes[session.server] = session.server.split()[0], float(session.uptime_s)

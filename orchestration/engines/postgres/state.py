@@ -30,28 +30,36 @@ class StandbyState(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         sync_state: As in ``pg_stat_replication``; "async" if commits never wait for it.
         apply_delay_s: How long it holds WAL before it applies it; None unless that is seconds.
+        is_catching_up: Whether it is still being sent old WAL, so that it cannot acknowledge.
     """
 
     name: str
     sync_state: str
     apply_delay_s: float | None = None
+    is_catching_up: bool = False
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
     """The primary's settings, and its standbys.
 
     Attributes:
-        synchronous_commit: Its value for a new session of this user in this database.
-        overrides: Other values of it, such as "off for role app".
-        override_levels: The values alone, such as "off".
-        other_receivers: The names of WAL receivers that are not standbys, such as pg_receivewal.
+        synchronous_standby_names, synchronous_commit: The settings, as a new session of this user
+            in this database sees them.
+        overrides, override_levels: Other values of ``synchronous_commit``, such as "off for role
+            app", and those values alone, such as "off".
+        hides_server_level: Whether the role, the database or the connection has its own
+            ``synchronous_commit``, so that the server's is unknown.
+        standbys, other_receivers: The connected standbys, and the WAL receivers that are not
+            standbys, such as ``pg_receivewal``.
         blocked_commits: How many commits were waiting for standbys and did not finish.
+        revealed: The cluster's identity and settings.
     """
 
     synchronous_standby_names: str
     synchronous_commit: str
     overrides: list[str] = []
     override_levels: list[str] = []
+    hides_server_level: bool = False
     standbys: list[StandbyState]
     other_receivers: list[StandbyState] = []
     blocked_commits: int = 0
@@ -133,6 +141,11 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
             for standby in self.standbys
             if standby.apply_delay_s
         ]
+        sentences += [
+            f"{standby.name} is still catching up, and cannot acknowledge commits yet."
+            for standby in self.standbys
+            if standby.is_catching_up
+        ]
         if not any(self.levels_wait):
             sentences.append(
                 f"With synchronous_commit = {self.synchronous_commit}, no value of k takes effect."
@@ -164,7 +177,11 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _synchronous(receivers: list[StandbyState]) -> tuple[str, ...]:
-    return tuple(receiver.name for receiver in receivers if receiver.sync_state != "async")
+    return tuple(
+        receiver.name
+        for receiver in receivers
+        if receiver.sync_state != "async" and not receiver.is_catching_up
+    )
 
 
 def _survival(state: State) -> Iterator[str]:
@@ -178,6 +195,11 @@ def _survival(state: State) -> Iterator[str]:
                 f"{state.candidates} {'is' if state.candidates == 1 else 'are'} connected."
             )
         return
+    if state.k and state.hides_server_level:
+        yield (
+            "A synchronous_commit for this role, database or connection hides that of the server, "
+            "so the following may not hold for other sessions."
+        )
     if not state.waits:
         manager = untested_manager(state.revealed.manager)
         if manager and manager.is_service:

@@ -1,10 +1,16 @@
 """The engines valkey and redis."""
 
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.interface.address import check_parameters, join_host, scheme_of
+from orchestration.engines.interface.address import (
+    AddressUse,
+    check_parameters,
+    join_host,
+    scheme_of,
+)
 from orchestration.engines.interface.engine import Engine, Manual, Program
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.valkey.address import (
@@ -53,12 +59,20 @@ class ValkeyEngine(Engine):
                 f"{option}: the URL parameter replicas must be the number of replicas that have "
                 "to acknowledge each write, such as replicas=1."
             )
+        if not re.fullmatch(r"[0-9]{1,4}(\.[0-9]+)?", parts.parameters.get("socket_timeout", "0")):
+            raise UsageError(
+                f"{option}: the URL parameter socket_timeout must be a number of seconds, such as "
+                "socket_timeout=5."
+            )
         if not is_tls_address(address) and parts.parameters.keys() & TLS_PARAMETERS:
             raise UsageError(
                 f"{option} has parameters for TLS, but its scheme does not use TLS. Replace "
                 f"{self.name} with {self.name}s in the scheme, or remove the parameters."
             )
         return address
+
+    def unused_parameters(self, use: AddressUse) -> Mapping[str, tuple[str, ...]]:
+        return {"socket_timeout": ()} if use == "load" else {}
 
     def cluster_address(self, url: str) -> str:
         address = Address.parse(url)
@@ -113,7 +127,8 @@ VALKEY: Final = ValkeyEngine(
     probe="orchestration.engines.valkey.probe",
     leader_noun="primary",
     follower_noun="replica",
-    url_parameters={"wait": ("aof",), "replicas": (), **TLS_PARAMETERS},
+    url_parameters={"wait": ("aof",), "replicas": (), "socket_timeout": (), **TLS_PARAMETERS},
+    timeout_parameters="socket_timeout=5",
     manual=Manual(
         too_few="`WAIT` times out and returns a number below k",
         next_leader="Promote a replica manually, or use Sentinel to automate failover.",
@@ -129,6 +144,8 @@ REDIS: Final = replace(
     client="valkey",
     schemes=("redis", "redis+sentinel"),
     acks={kind: VALKEY.acks[kind] for kind in ("memory", "fsync")},
+    # A local server may be older than 7.2, which added WAITAOF.
+    existing_acks={"waitaof": VALKEY.acks["waitaof"]},
     program=Program(
         "redis-server",
         package="redis-server",

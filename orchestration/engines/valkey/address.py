@@ -128,6 +128,11 @@ class Address(NamedTuple):
         return int(self.parameters.get("replicas", 0))
 
     @property
+    def timeout_s(self) -> float:
+        """How long a drill's write waits for its response; 0 if the address does not say."""
+        return float(self.parameters.get("socket_timeout", 0))
+
+    @property
     def wait_command(self) -> tuple[str, ...]:
         """What follows a drill's write, without its timeout; empty if nothing does."""
         if "wait" in self.parameters:

@@ -68,6 +68,8 @@ SETTINGS = {
     # Otherwise, a primary that shuts down also waits for replicas that have exited.
     "shutdown-timeout": "0",
 }
+# A server loads this file when it starts. Servers without a data folder keep it beside their logs.
+SNAPSHOT = "quorumeter-{}.rdb"
 # The field of INFO that a promotion compares, if it is not the number of bytes received.
 OFFSETS = {"most-applied": "slave_repl_offset"}
 CLIENT_FLAGS = {
@@ -127,6 +129,7 @@ class ValkeyCluster(ValkeyServers, LocalCluster):
 
     def launch(self, ports: Sequence[int]) -> None:
         self._sent_to = None
+        self._remove_snapshots()  # of a run that was killed
         for index, port in enumerate(ports):
             leader = ["--replicaof", HOST, str(self.link_to_leader(index, ports[0]))]
             url = f"{self.engine.name}://{HOST}:{port}"
@@ -134,9 +137,17 @@ class ValkeyCluster(ValkeyServers, LocalCluster):
                 url += "?wait=aof"  # has the load generator's client send WAITAOF
             self.spawn([*self._command(index, port), *(leader if index else ())], url)
 
+    def stop(self) -> None:
+        super().stop()
+        self._remove_snapshots()
+
+    def _remove_snapshots(self) -> None:
+        for snapshot in self.folder.glob(SNAPSHOT.format("*")):
+            snapshot.unlink(missing_ok=True)
+
     def _command(self, index: int, port: int) -> list[str | Path]:
         options = SETTINGS | {"port": str(port), "dir": str(self._folder_of(index).resolve())}
-        options |= runbook.parameters(self.policy(0))
+        options |= {"dbfilename": SNAPSHOT.format(port)} | runbook.parameters(self.policy(0))
         words = [word for name, value in options.items() for word in (f"--{name}", value)]
         return [self.program, *words]
 
@@ -213,12 +224,12 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             check_login(address, context.secret)
         self._sentinels = SentinelAddress.parse(url)
         if self._sentinels is None:
-            url = _with_database(url)
+            url = _with_database(url, str(DATABASE))
         elif not self._sentinels.database:
             self._sentinels = self._sentinels._replace(database=str(DATABASE))
-        self.location = replace(
-            self.location, url=url, follower_urls=tuple(map(_with_database, follower_urls))
-        )
+        database = self._sentinels.database if self._sentinels else urlsplit(url).path.strip("/")
+        follower_urls = tuple(_with_database(follower, database) for follower in follower_urls)
+        self.location = replace(self.location, url=url, follower_urls=follower_urls)
 
     @cached_property
     def leader_url(self) -> str:
@@ -249,6 +260,9 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             f"{urlsplit(self.leader_url).path.strip('/')}"
         )
 
+    def server_id(self, url: str) -> object:
+        return self._info(url).get("run_id", url)
+
     def has_place(self) -> bool:
         return any(self._scan(self.leader_url))
 
@@ -268,7 +282,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             ("MGET", missing_key),
             ("DEL", missing_key),
         )
-        for command in (*on_key, ("ROLE",), ("WAIT", "0", "1"), ("PING",)):
+        wait = Address.parse(self.leader_url).wait_command[:-1] or ("WAIT",)
+        for command in (*on_key, ("ROLE",), (*wait, "0", "1"), ("PING",)):
             self._ask(self.leader_url, *command)
         self.refuse_for(why_unsafe(self._info(self.leader_url), self.context.planned_bytes))
 
@@ -315,7 +330,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             raise ClusterError(
                 f"{self.leader_url} is a replica. Use the URL of its primary, {where}."
             )
-        return Quorum(0, len(self.positions().followers))
+        followers = self.positions().followers
+        return Quorum(0, sum(follower.position is not None for follower in followers))
 
     def revealed(self) -> Revealed:
         info = self._info(self.leader_url)
@@ -344,7 +360,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
                 addresses = socket.getaddrinfo(parts.hostname, parts.port or DEFAULT_PORT)
                 unfit |= {f"{address[0]!s}:{address[1]!s}" for *_, address in addresses}
         why = "its replica-priority is 0, so Sentinel never promotes it"
-        names = map(_name_of, _replicas(self._info(self.leader_url)))
+        names = map(_name_of, filter(_is_online, _replicas(self._info(self.leader_url))))
         return [Replica(name, why if name in unfit else "") for name in names]
 
     def caveats(self) -> list[str]:
@@ -355,32 +371,49 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         )
         if Address.parse(self.leader_url).replicas:
             any_replica += " The k of each trial replaces the URL parameter replicas."
+        database = Address.parse(self.leader_url).database
+        elsewhere = [
+            f"{url} names another database than the run writes to, so its keys will appear to be "
+            "missing. Remove the database from that URL."
+            for url in self.follower_urls
+            if Address.parse(url).database != database
+        ]
         if self._sentinels is None:
-            return [any_replica]
+            return [any_replica, *elsewhere]
         primary = (
             f"{self.leader_url} is the current primary of the service {self._sentinels.service}. "
             "The load does not follow a failover."
         )
-        return [primary, any_replica]
+        return [primary, any_replica, *elsewhere]
 
     def ack(self) -> str:
-        """From the settings of the append-only file, if readable."""
+        """From the address, or else from the settings of each server's append-only file."""
+        if "wait" in Address.parse(self.location.url).parameters:
+            return "waitaof"
         try:
-            reply = self._ask(self.leader_url, "CONFIG", "GET", "append*")
-        except ClusterError:
+            if not all(map(self._syncs_each_write, (self.leader_url, *self.follower_urls))):
+                return "memory"
+        except (ClusterError, KeyError):  # a managed service can refuse or omit the settings
             return "unknown"
+        # Even an excluded replica can acknowledge a write.
+        named = sum(not self.is_leader_at(url) for url in self.follower_urls)
+        return "fsync" if named >= len(self.replicas()) else "unknown"
+
+    def _syncs_each_write(self, url: str) -> bool:
+        reply = self._ask(url, "CONFIG", "GET", "append*")
         settings = dict(zip(reply[::2], reply[1::2], strict=True))
-        is_synced = (settings[b"appendonly"], settings[b"appendfsync"]) == (b"yes", b"always")
-        return "fsync" if is_synced else "memory"
+        return (settings[b"appendonly"], settings[b"appendfsync"]) == (b"yes", b"always")
 
     def positions(self) -> Positions:
         """Bytes of the replication stream; the primary knows the positions of its replicas."""
         info = self._info(self.leader_url)
-        counted = self.counted()
+        replicas, shown = _replicas(info), {*self.counted()}
+        if self._counted is None:  # only a run ignores replicas that were joining at its start
+            shown |= {_name_of(replica) for replica in replicas if not _is_online(replica)}
         followers = [
-            FollowerPosition(_name_of(replica), int(replica["offset"]))
-            for replica in _replicas(info)
-            if _name_of(replica) in counted
+            FollowerPosition(name, int(replica["offset"]) if _is_online(replica) else None)
+            for replica in replicas
+            if (name := _name_of(replica)) in shown
         ]
         return Positions(int(info["master_repl_offset"]), tuple(followers))
 
@@ -392,14 +425,19 @@ def _replicas(info: Mapping[str, str]) -> list[dict[str, str]]:
     return [replica for replica in replicas if replica["port"] != "0"]
 
 
+def _is_online(replica: Mapping[str, str]) -> bool:
+    """WAIT ignores a replica until it has received the primary's data."""
+    return replica["state"] == "online"
+
+
 def _name_of(replica: Mapping[str, str]) -> str:
     return f"{replica['ip']}:{replica['port']}"
 
 
-def _with_database(url: str) -> str:
-    """The URL with the number of a logical database, by default `DATABASE`."""
+def _with_database(url: str, default: str) -> str:
+    """The URL with the number of a logical database."""
     parts = urlsplit(url)
-    return url if parts.path.strip("/") else parts._replace(path=f"/{DATABASE}").geturl()
+    return url if parts.path.strip("/") else parts._replace(path=f"/{default}").geturl()
 
 
 def _succeeded(info: Mapping[str, str], command: str) -> int:

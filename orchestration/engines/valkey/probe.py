@@ -2,7 +2,7 @@
 
 import ssl
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
@@ -55,6 +55,7 @@ class ValkeySession:
         self._connection, self._address, self._key = connection, address, key
         self.info: dict[str, str] = {}
         self.server = ""
+        self.timeout_s: float = RESPONSE_TIMEOUT_S
 
     def log_in(self, *, for_writes: bool) -> None:
         where = join_host(self._connection.host, self._connection.port)
@@ -95,7 +96,9 @@ class ValkeySession:
             facts.append(f"appendonly {'yes' if info['aof_enabled'] == '1' else 'no'}")
         if not (self._address.sentinels or info.keys() & {"run_id", "laddr"}):
             facts.append("servers behind this address cannot be told apart without +info")
-        followers = int(info["connected_slaves"]) if "connected_slaves" in info else None
+        # A client that only reads the replication stream has the port 0.
+        readers = sum(",port=0," in line for line in info.values())
+        followers = int(info["connected_slaves"]) - readers if "connected_slaves" in info else None
         return ServerInfo(
             engine.name,
             version,
@@ -157,11 +160,11 @@ class ValkeySession:
             Symptom.TIMED_OUT, f"too few acknowledgments: {detail}", is_definite=is_definite
         )
 
-    def _ask(self, *words: str | int, timeout_s: float = RESPONSE_TIMEOUT_S) -> Any:
+    def _ask(self, *words: str | int, timeout_s: float = 0) -> Any:
         if not self._connection.is_connected:  # redis-py would reconnect, perhaps to another server
             raise redis.ConnectionError("the connection is closed")
         self._connection.send_command(*words)
-        return self._connection.read_response(timeout=timeout_s)
+        return self._connection.read_response(timeout=timeout_s or self.timeout_s)
 
     def _ask_if_permitted(self, *words: str) -> Any:
         try:
@@ -207,7 +210,7 @@ class ValkeyProbe(Probe):
         self.place = f"the key {table} in database {self._address.database or 0}"
         self.by_hand = f"DEL {table}"
 
-    def connect(self, *, for_writes: bool) -> Session:
+    def connect(self, *, for_writes: bool) -> ValkeySession:
         servers, sentinels = self._address.servers, self._address.sentinels
         if sentinels is None:
             return self._open(servers[0], for_writes=for_writes)
@@ -219,14 +222,27 @@ class ValkeyProbe(Probe):
         )
 
     def connect_as_application(self) -> Session:
-        return self.connect(for_writes=False)
+        return self._with_timeout(self.connect(for_writes=False))
+
+    def logins_per_host(self) -> Sequence[Callable[[], Session]]:
+        if (sentinels := self._address.sentinels) is None or not self._address.servers[1:]:
+            return ()
+
+        def log_in(sentinel: tuple[str, int]) -> Session:
+            return self._with_timeout(self._open_primary(sentinel, sentinels, {}))
+
+        return [partial(log_in, sentinel) for sentinel in self._address.servers]
+
+    def _with_timeout(self, session: ValkeySession) -> Session:
+        session.timeout_s = self._address.timeout_s or RESPONSE_TIMEOUT_S
+        return session
 
     def _open_primary(
         self,
         sentinel: tuple[str, int],
         sentinels: SentinelAddress,
         failures: dict[tuple[str, int], ProbeError],
-    ) -> Session:
+    ) -> ValkeySession:
         """Connect to the server that a Sentinel names, unless ``failures`` already has it."""
         try:
             primary = ask_sentinel(sentinel, sentinels, self.secret, self._tls)
@@ -243,7 +259,7 @@ class ValkeyProbe(Probe):
                 failures[primary] = error
         raise failures[primary]
 
-    def _open(self, server: tuple[str, int], *, for_writes: bool) -> Session:
+    def _open(self, server: tuple[str, int], *, for_writes: bool) -> ValkeySession:
         user, database = self._address.user, self._address.database
         connection = new_connection(
             server, CONNECT_TIMEOUT_S, user, self.secret, database=database, tls=self._tls
@@ -254,6 +270,7 @@ class ValkeyProbe(Probe):
         except ProbeError:
             session.close()
             raise
+        self.addresses.setdefault(session.server, join_host(*server))
         if uptime := session.info.get("uptime_in_seconds"):
             # The server subtracts whole seconds, so its result can be up to 1 s too high.
             self.uptimes[session.server] = session.info.get("tcp_port", ""), max(int(uptime) - 1, 0)

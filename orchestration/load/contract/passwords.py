@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from pathlib import Path
 from urllib.parse import unquote
 
 _PATTERNS = (
@@ -27,7 +28,8 @@ _SENSITIVE_NAME = (
 SECRET_PARAMETER = re.compile(
     rf"""((?:[?&;#]|\\u0026){_SENSITIVE_NAME}=)[^\s&"',\\]*""", re.IGNORECASE
 )
-_LOGIN = re.compile(r"""(://[^\s/:@"',]*:)[^\s/"',]+(?=@)""")
+# After a port, a slash, a comma or an apostrophe ends the host. Otherwise a password may have them.
+_LOGIN = re.compile(r"""(://[^\s/:"',[]*:)(?:[^\s/"',]+|(?!\d+\b)[^\s"@]{1,200})(?=@)""")
 
 
 def has_password(text: str) -> bool:
@@ -51,3 +53,11 @@ def mask(text: str, passwords: Iterable[str]) -> str:
 def mask_urls(text: str) -> str:
     """Mask the passwords and the secret parameters of all URLs in a text."""
     return _LOGIN.sub(r"\1***", SECRET_PARAMETER.sub(r"\1***", text))
+
+
+def mask_files(folder: Path) -> None:
+    """Mask secrets in Locust's own log and statistics, which quote the URLs of requests."""
+    for path in folder.glob("locust*"):
+        # In the HTML page the data follows a program, which must not be changed.
+        program, marker, data = path.read_bytes().rpartition(b"window.templateArgs = ")
+        path.write_bytes(program + marker + mask_urls(data.decode("latin-1")).encode("latin-1"))

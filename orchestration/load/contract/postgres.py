@@ -12,11 +12,19 @@ if TYPE_CHECKING:
 # Tells the connections of this tool from those of others, unless the URL has an application_name.
 APPLICATION: Final = "quorumeter"
 CONNECT_TIMEOUT_S: Final = 5
-# How many more connections the server accepts from ordinary users.
+# How many more connections the server accepts from ordinary users, and from this role in this
+# database. `least` ignores the limits that do not apply, which are NULL.
 FREE_CONNECTIONS: Final = """
-SELECT current_setting('max_connections')::int - sum(numbackends)::int
-  - current_setting('superuser_reserved_connections')::int
-  - coalesce(current_setting('reserved_connections', true), '0')::int
+SELECT least(
+  current_setting('max_connections')::int - sum(numbackends)::int
+    - current_setting('superuser_reserved_connections')::int
+    - coalesce(current_setting('reserved_connections', true), '0')::int,
+  (SELECT rolconnlimit - (SELECT count(*)::int FROM pg_stat_activity WHERE usename = session_user)
+    FROM pg_roles WHERE rolname = session_user AND rolconnlimit >= 0 AND NOT rolsuper),
+  (SELECT datconnlimit - pg_stat_get_db_numbackends(oid) FROM pg_database
+    WHERE datname = current_database() AND datconnlimit >= 0
+      AND current_setting('is_superuser') = 'off')
+)
 FROM pg_stat_database
 """
 # SQLSTATEs of a server that shuts down, and of lost connections: the write may have taken effect.
@@ -25,7 +33,11 @@ GOING_AWAY: Final = ("57P", "08")
 
 def connection_defaults(given: Container[str]) -> dict[str, Any]:
     """The parameters to add to an address that has the given ones."""
-    defaults = {"fallback_application_name": APPLICATION, "connect_timeout": CONNECT_TIMEOUT_S}
+    defaults = {
+        "fallback_application_name": APPLICATION,
+        "connect_timeout": CONNECT_TIMEOUT_S,
+        "client_encoding": "UTF8",  # in a SQL_ASCII database, psycopg would return text as bytes
+    }
     return {name: value for name, value in defaults.items() if name not in given}
 
 

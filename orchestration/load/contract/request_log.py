@@ -23,15 +23,15 @@ Time = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="response"):
-    """A request that has ended.
+    """A request that has ended. It names a stored value with `STORED_KEY`.
 
     Attributes:
         error: a short code, and empty if Locust counted a success.
-        user: tells apart the users that run at the same time.
-        redirect: where the request was last redirected to: a path, and the names in its query.
+        user: a number that tells apart the users that run at the same time.
+        redirect: the path and parameter names to which the request was last redirected.
         is_setup: whether it was sent from ``on_start`` or ``on_stop``.
         is_checked: whether the locustfile used ``catch_response``.
-        stored: the value that the request names with `STORED_KEY`.
+        stored: the value that its ``context`` names as stored.
     """
 
     name: str
@@ -46,10 +46,13 @@ class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="r
 
 
 class Waiting(msgspec.Struct, frozen=True, tag="waiting"):
-    """By name, when the oldest HTTP request began that had no response at ``end_ns``.
+    """The HTTP requests that had no response at ``end_ns``.
 
-    ``running_users`` is None until all users have been started. ``overdue`` has, by name, how
-    many requests had been waiting for `OVERDUE_NS`.
+    Attributes:
+        since_ns, overdue: by name, the start of the oldest request that was unanswered at
+            ``end_ns``, and how many had waited for over 1 s.
+        running_users: the running users at that time; None until all have been started.
+        stopped_users: the users that had stopped.
     """
 
     end_ns: Time

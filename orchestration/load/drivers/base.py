@@ -181,6 +181,13 @@ class WireProtocol(ABC):
             ValueError: the target is not the leader, or cannot have this write quorum.
         """
 
+    def set_write_quorum(self, write_quorum: int) -> None:
+        """Called for a new leader after a failover, because `prepare` cannot run under load.
+
+        Only a protocol that sends the write quorum with each write needs to do anything.
+        """
+        del write_quorum
+
     @abstractmethod
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
         """The targets of the nodes that the leader replicates to."""

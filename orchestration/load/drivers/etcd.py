@@ -83,7 +83,10 @@ class EtcdProtocol(HttpProtocol):
 
     def _request(self, path: str, document: dict[str, Any]) -> bytes:
         body = _encode(document)
-        return f"POST {path}{self._head}Content-Length: {len(body)}\r\n\r\n".encode() + body
+        return (
+            f"POST {self._prefix}{path}{self._head}Content-Length: {len(body)}\r\n\r\n".encode()
+            + body
+        )
 
     @staticmethod
     def outcome(operation: Any, status: int, body: bytes) -> Any:

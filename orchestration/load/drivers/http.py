@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import httptools
 
+from orchestration.load.contract.passwords import has_password
 from orchestration.load.drivers.base import (
     DriverError,
     WireProtocol,
@@ -125,6 +126,10 @@ class HttpProtocol(WireProtocol):
     authorization: ClassVar[str] = "{}"
 
     def __init__(self, target: str, token: str | None = None) -> None:
+        if has_password(target):
+            raise ValueError(
+                f"The URL contains a password. Use the form {self.example}, without it"
+            )
         parts = urlsplit(target)
         if parts.scheme != "http" or not parts.hostname:
             raise ValueError(f"{target!r} is not a valid node URL. Use the form {self.example}")

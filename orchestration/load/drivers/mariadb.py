@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pymysql
@@ -26,7 +27,7 @@ from orchestration.load.drivers.base import Committed, Delete, DriverError, Read
 from orchestration.load.drivers.pool import PollableDriver
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from pymysql.connections import Connection
 
@@ -40,9 +41,16 @@ SELECT = f"SELECT value FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
 # Longer than a commit waits for its replica, but no longer than the load generator waits.
 READ_TIMEOUT_S = CLIENT_TIMEOUT_S
 THREAD_COLUMNS = slice(10, 12)  # Replica_IO_Running and Replica_SQL_Running
+# MariaDB lists sources with a name only in SHOW ALL, which has this many more columns at the start.
+NAME_COLUMNS = 2
 # PyMySQL blocks until it has a whole response. With a longer value, that can take several packets.
 MAX_POLLED_READ = 1_000
 _COMMITTED = Committed(None, None)
+# A user name may contain an @, so only the last one separates it from the host.
+_ACCOUNT_SESSIONS = """
+SELECT count(*) FROM information_schema.processlist
+WHERE concat(user, '@', substring_index(user(), '@', -1)) = user()
+"""
 
 
 class MariadbDriver(PollableDriver["Connection[Any]"]):
@@ -73,9 +81,13 @@ class MariadbDriver(PollableDriver["Connection[Any]"]):
             if host
         ]
 
-    def _is_replica(self, connection: Connection[Any]) -> bool:
+    def _is_replica(self, connection: Any) -> bool:
+        if "MariaDB" in connection.get_server_info():
+            rows = _show(connection, "ALL REPLICAS STATUS", "ALL SLAVES STATUS")
+            status = [row[NAME_COLUMNS:] for row in rows]
+        else:
+            status = [*_show(connection, "REPLICA STATUS", "SLAVE STATUS")]
         # A former replica keeps its status, with "No" for both of its threads.
-        status = _show(connection, "REPLICA STATUS", "SLAVE STATUS")
         return any(row[THREAD_COLUMNS] != ("No", "No") for row in status)
 
     def fileno(self, connection: Any) -> int:
@@ -127,11 +139,7 @@ class MariadbDriver(PollableDriver["Connection[Any]"]):
     def _connect(self) -> Connection[Any]:
         try:
             connection = self._connector.connect(read_timeout=READ_TIMEOUT_S)
-            with connection.cursor() as cursor:
-                cursor.execute("SHOW GLOBAL STATUS LIKE 'Threads_connected'")
-                ((_, connected),) = cursor.fetchall()
-                cursor.execute("SELECT @@max_connections")
-                self._free = cursor.fetchall()[0][0] - int(connected)
+            self._free = free_connections(partial(_rows, connection))
         except (pymysql.MySQLError, OSError) as error:
             code = "refused" if is_from_server(error) else "unreachable"
             raise DriverError(code, definite=True, detail=self._connector.explain(error)) from error
@@ -140,6 +148,23 @@ class MariadbDriver(PollableDriver["Connection[Any]"]):
     def _disconnect(self, connection: Connection[Any]) -> None:
         with suppress(pymysql.MySQLError, OSError):
             connection.close()
+
+
+def free_connections(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> int:
+    """How many more connections the server accepts from this account."""
+    ((_, connected),) = rows_of("SHOW GLOBAL STATUS LIKE 'Threads_connected'")
+    ((server_limit, account_limit),) = rows_of("SELECT @@max_connections, @@max_user_connections")
+    free: int = server_limit - int(connected)
+    if account_limit > 0:
+        ((sessions,),) = rows_of(_ACCOUNT_SESSIONS)
+        free = min(free, account_limit - sessions)
+    return free
+
+
+def _rows(connection: Connection[Any], statement: str) -> Sequence[tuple[Any, ...]]:
+    with connection.cursor() as cursor:
+        cursor.execute(statement)
+        return list(cursor.fetchall())
 
 
 def _show(

@@ -18,7 +18,7 @@ from orchestration.load.contract.mysql.url import database_of, server_of
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers import sql
 from orchestration.load.drivers.base import DriverError
-from orchestration.load.drivers.mariadb import THREAD_COLUMNS
+from orchestration.load.drivers.mariadb import NAME_COLUMNS, THREAD_COLUMNS, free_connections
 from orchestration.load.drivers.sql import InvalidSqlError, Parameters, Rows, Session
 
 if TYPE_CHECKING:
@@ -53,15 +53,14 @@ class MariadbSession(Session):
         self._is_lost = False
 
     def free_connections(self) -> int:
-        ((_, connected),) = self.execute("SHOW GLOBAL STATUS LIKE 'Threads_connected'", None)
-        return int(self.execute("SELECT @@max_connections", None)[0][0]) - int(connected)
+        return free_connections(partial(self.execute, parameters=None))
 
     def is_replica(self) -> bool:
         """False also if the user may not ask: an application's account rarely may."""
-        for subject in ("REPLICA", "SLAVE"):
+        for subject, first in (("ALL SLAVES", NAME_COLUMNS), ("REPLICA", 0), ("SLAVE", 0)):
             with suppress(InvalidSqlError):
                 status = self.execute(f"SHOW {subject} STATUS", None)
-                return any(row[THREAD_COLUMNS] != ("No", "No") for row in status)
+                return any(row[first:][THREAD_COLUMNS] != ("No", "No") for row in status)
         return False
 
     def begin(self) -> None:

@@ -117,7 +117,8 @@ class MongoDriver(Driver):
 
     def followers(self) -> list[str]:
         """The members that serve reads; one behind a relay has its own address in a tag."""
-        me = self._command("hello")["me"]
+        if (me := self._command("hello").get("me")) is None:  # not in a replica set
+            return []
         parts = urlsplit(self._target)
         login = f"{parts.username}@" if parts.username else ""
         return [

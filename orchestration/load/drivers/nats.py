@@ -6,7 +6,7 @@ its leader replies once a majority of its replicas has the message.
 
 from __future__ import annotations
 
-import itertools
+import secrets
 from base64 import b64decode, urlsafe_b64encode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -30,7 +30,6 @@ STREAM = "quorumeter"
 NO_MESSAGE = 10_037
 # JetStream's errors also have an HTTP status code; 500 and above mean a server failure.
 FIRST_SERVER_ERROR = 500
-_connections = itertools.count()
 
 
 class Call(NamedTuple):
@@ -97,7 +96,8 @@ class NatsConnection:
         self._asked: dict[int, Any] = {}  # operations without an outcome yet, by their number
         self._replies: dict[int, bytes] = {}  # to these operations
         self._number = 0
-        self._inbox = f"_INBOX.quorumeter{next(_connections)}-{id(self):x}"
+        # Random, because forked processes have the same counters and addresses in memory.
+        self._inbox = f"_INBOX.quorumeter-{secrets.token_hex(8)}"
         options: dict[str, object] = {"verbose": False, "pedantic": False, "no_responders": False}
         if token:
             options["auth_token"] = token

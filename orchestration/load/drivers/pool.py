@@ -36,6 +36,8 @@ class PooledDriver(Driver, Generic[C]):
         self._target, self._password = target, token
         self._idle: LifoQueue[C] = LifoQueue()
         self._open: set[C] = set()
+        # How many callers of `_take` are logging in, and how many wait for an idle connection.
+        self._opening = self._waiting = 0
 
     @abstractmethod
     def _connect(self) -> C:
@@ -95,15 +97,23 @@ class PooledDriver(Driver, Generic[C]):
 
     def _is_full(self) -> bool:
         """Whether the pool has as many connections as the server has free, such as 5 of 10."""
-        return 0 < len(self._open) >= self._free
+        return 0 < len(self._open) + self._opening >= self._free - self._opening
 
     def _take(self) -> C:
         """An idle connection, or a new one; waits for one if the pool is full."""
         while True:
-            with suppress(Empty):
-                return self._idle.get(timeout=POLL_S if self._is_full() else 0)
+            self._waiting += 1
+            try:
+                with suppress(Empty):
+                    return self._idle.get(timeout=POLL_S if self._is_full() else 0)
+            finally:
+                self._waiting -= 1
             if not self._is_full():
-                connection = self._connect()
+                self._opening += 1
+                try:
+                    connection = self._connect()
+                finally:
+                    self._opening -= 1
                 self._open.add(connection)
                 return connection
 
@@ -144,17 +154,15 @@ class PollableDriver(PooledDriver[C]):
 
     def is_exhausted(self) -> bool:
         """Whether an operation would have to wait for another one's connection."""
-        return self._idle.empty() and self._is_full()
+        return self._idle.qsize() <= self._waiting and self._is_full()
 
     def take(self) -> C:
         """An idle connection or a new one; blocks until it has one."""
         return self._take()
 
     def take_idle(self) -> C | None:
-        try:
-            return self._idle.get_nowait()
-        except Empty:
-            return None
+        """An idle connection for which no caller of `take` waits."""
+        return self._idle.get_nowait() if self._idle.qsize() > self._waiting else None
 
     def send(self, connection: C, operation: Any) -> None:
         try:

@@ -60,6 +60,11 @@ EXAMPLE = "postgresql://user@host:5432/database"
 # A write that waits longer is cancelled: before the client's timeout, so that the warning arrives.
 WAIT_TIMEOUT_MS = 5_000
 CANCEL_POLL_S = 0.1
+# Only where it is needed, because a pooler would hand the setting to other clients.
+_SHOW_WARNINGS = """
+SELECT set_config('client_min_messages', 'warning', false)
+WHERE current_setting('client_min_messages') = 'error'
+"""
 
 
 class Login:
@@ -73,6 +78,7 @@ class Login:
         self.client = psycopg.connect(
             target, password=password, autocommit=True, prepare_threshold=0, **defaults
         )
+        self.client.execute(_SHOW_WARNINGS, prepare=False)
         self.client.add_notice_handler(self._note)
         self.statements = Statements(self.client)
 

@@ -45,7 +45,6 @@ class PostgresSession(Session):
         self._statements = self._login.statements
         self._hub = get_hub()
         self._readable = self._hub.loop.io(self._statements.fd, _READABLE)
-        self._is_canceled = False
 
     def free_connections(self) -> int:
         return int(self.execute(FREE_CONNECTIONS, None)[0][0])
@@ -68,14 +67,13 @@ class PostgresSession(Session):
         self._login.has_warned = False
         self._run(b"COMMIT")
         # A commit whose wait for standbys is canceled succeeds with a warning.
-        if self._is_canceled and self._login.has_warned:
+        if self._login.has_warned:
             raise UnderAcknowledgedError
 
     def rollback(self) -> None:
         self._run(b"ROLLBACK")
 
     def cancel(self) -> None:
-        self._is_canceled = True
         with suppress(psycopg.Error):
             self._client.cancel_safe(timeout=CONNECT_TIMEOUT_S)
 

@@ -58,12 +58,12 @@ class ValkeyProtocol(WireProtocol):
         user = [unquote(parts.username)] if parts.username else []
         # These commands come first on each connection.
         self.opening = [("AUTH", *user, token)] if token else []
-        self._database = parts.path.strip("/")
+        self._database = parameters_of(parts.query).get("db") or parts.path.strip("/")
         if self._database:
             self.opening.append(("SELECT", self._database))
         self.syncs = parameters_of(parts.query).get("wait", "").lower() == "aof"
         self._tls = tls_context(parts.query) if parts.scheme in TLS_SCHEMES else None
-        self._set_quorum(0)
+        self.set_write_quorum(0)
         self._target = target
         self._parts, self._login = parts, f"{parts.username}@" if parts.username else ""
 
@@ -77,31 +77,31 @@ class ValkeyProtocol(WireProtocol):
             # Lowercase distinguishes it from the opening commands, whose replies are ignored. If it
             # fails, nothing is written: a connection whose SELECT failed uses database 0.
             ask(Command(("select", self._database)))
-        role, _, replicas, *_ = ask(_ROLE)
+        role, _, receivers, *_ = ask(_ROLE)
         if role != b"master":
             raise ValueError(
                 f"{self._target} is a replica. Pass the URL of the primary with --host"
             )
         if write_quorum is None:
             return
+        replicas = _replicas(receivers)
         if write_quorum > len(replicas):
             raise ValueError(
                 f"The write quorum {write_quorum} exceeds the number of replicas of "
                 f"{self._target} ({len(replicas)}). Choose a smaller quorum"
             )
-        self._set_quorum(write_quorum)
+        self.set_write_quorum(write_quorum)
 
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
         """The URLs of the connected replicas, with the primary's user and parameters."""
-        hosts = [(host.decode(), port.decode()) for host, port, _ in ask(_ROLE)[2]]
         return [
             self._parts._replace(
                 netloc=f"{self._login}{f'[{host}]' if ':' in host else host}:{port}"
             ).geturl()
-            for host, port in hosts
+            for host, port in _replicas(ask(_ROLE)[2])
         ]
 
-    def _set_quorum(self, write_quorum: int) -> None:
+    def set_write_quorum(self, write_quorum: int) -> None:
         self.write_quorum = write_quorum
         command = ("WAITAOF", "1") if self.syncs else ("WAIT",)
         self.wait = _encoded(*command, str(write_quorum), str(WAIT_TIMEOUT_MS))
@@ -181,6 +181,11 @@ class ValkeyConnection:
                 outcomes.append(reply.decode())
             case _:
                 outcomes.append(reply)
+
+
+def _replicas(receivers: list[list[bytes]]) -> list[tuple[str, str]]:
+    """Hosts and ports from ROLE. A client that only reads the replication stream has the port 0."""
+    return [(host.decode(), port.decode()) for host, port, _ in receivers if int(port)]
 
 
 def _written(reply: Any, acks: Any, write_quorum: int) -> Committed | DriverError:

@@ -20,6 +20,7 @@ from locust.argument_parser import (
 )
 
 from orchestration.load.contract import user_folders
+from orchestration.load.integration import options
 
 if TYPE_CHECKING:
     from argparse import Action
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 ALLOWED = frozenset(
     {"host", "tags", "exclude_tags", "user_classes", "equal_weights", "config_users", "loglevel"}
 )
+# The load's options for which a trial reports the value that Quorumeter has passed.
+PLANNED = frozenset({"write_quorum", "rate", "warmup", "duration", "total_requests"})
 
 
 @cache
@@ -50,8 +53,15 @@ def restore_variables() -> None:
 
 def check_arguments(arguments: Sequence[str]) -> None:
     """Raises a ValueError if the words of --locust-options set a reserved option."""
-    known = {name for action in get_parser(())._actions for name in action.option_strings}  # noqa: SLF001
-    reserved = {name for action in _reserved() for name in action.option_strings}
+    actions = get_parser(())._actions  # noqa: SLF001
+    known = {name for action in actions for name in action.option_strings}
+    # A file of plain Locust users may define options of its own with these names.
+    planned = [
+        action
+        for action in actions
+        if action.dest in PLANNED and getattr(action.type, "__module__", "") == options.__name__
+    ]
+    reserved = {name for action in (*_reserved(), *planned) for name in action.option_strings}
     for word in arguments:
         option = word.partition("=")[0]
         if option not in known and not option.startswith("--"):
@@ -62,7 +72,8 @@ def check_arguments(arguments: Sequence[str]) -> None:
                 f"--locust-options cannot set {option}, because Quorumeter controls how Locust "
                 "runs. It accepts --tags, --exclude-tags, --equal-weights, --config-users, "
                 "--loglevel, names of user classes, and the options that the locustfile defines. "
-                "Pass --host, --users and a drill's --spawn-rate to Quorumeter itself."
+                "Pass --host, --users, k, the rate, the duration and a drill's --spawn-rate to "
+                "Quorumeter itself."
             )
 
 

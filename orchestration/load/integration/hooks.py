@@ -18,7 +18,7 @@ from flask import Response, jsonify, request
 from flask_login import current_user
 from gevent.pool import Group
 from locust.argument_parser import ui_extra_args_dict
-from locust.runners import WorkerRunner
+from locust.runners import STATE_RUNNING, STATE_SPAWNING, WorkerRunner
 from werkzeug.datastructures import ImmutableMultiDict
 
 from orchestration.compat import renamed
@@ -48,6 +48,7 @@ from orchestration.load.integration.web_guard import (
 )
 from orchestration.load.measuring.run import Run, load_records
 from orchestration.load.sending.sockets import open_client
+from orchestration.text import series
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -227,9 +228,23 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
         host = request.form.get("host") or environment.host
         plan, host = _checked_plan(environment, values, host)
         _prepared_client(environment, plan, host).close()
+        if environment.runner and environment.runner.state in {STATE_SPAWNING, STATE_RUNNING}:
+            _warn_of_ignored_changes(plan_from(options), plan)
     except _REFUSALS as error:
         return jsonify({"success": False, "message": _reason(error), "host": environment.host})
     return None
+
+
+def _warn_of_ignored_changes(old: LoadPlan, new: LoadPlan) -> None:
+    changed = {option for option, _ in new.options.items() - old.options.items()}
+    if old.is_open_loop and new.is_open_loop:
+        changed.discard("--rate")
+    if changed:
+        logger.warning(
+            "The running load keeps its %s until you stop it and start it again. Only a write "
+            "quorum that is a setting of the server changes at once.",
+            series(sorted(changed), "and"),
+        )
 
 
 def _checked_plan(

@@ -12,6 +12,8 @@ from urllib.parse import parse_qsl, urlsplit
 import gevent
 import msgspec
 import psutil
+from locust import clients
+from locust.contrib import fasthttp
 
 from orchestration.load.contract.request_log import (
     FILE_NAME,
@@ -35,6 +37,10 @@ if TYPE_CHECKING:
 TICK_S = 0.25
 REDIRECTS = (301, 302, 303, 307, 308)
 _FAILURE = re.compile("error|fail", re.IGNORECASE)
+_END_OF_CHECK = {
+    clients.ResponseContextManager.__exit__.__code__,
+    fasthttp.ResponseContextManager.__exit__.__code__,
+}
 
 
 class RequestLogger:
@@ -71,8 +77,7 @@ class RequestLogger:
         """Records a request that the calling user has just finished."""
         end_ns = clock_ns() - self._origin_ns
         user = gevent.getcurrent()
-        # Locust has no event for the end of `on_start`, which each TaskSet can have too.
-        callers = {frame.f_code.co_name for frame, _ in traceback.walk_stack(None)}
+        callers = [frame.f_code for frame, _ in traceback.walk_stack(None)]
         # Locust's HTTP clients report a request before they return, unless the task checks the
         # response with `catch_response`.
         has_client_returned = user not in in_flight
@@ -83,8 +88,9 @@ class RequestLogger:
             error or "",
             user=getattr(user, "minimal_ident", 0),
             redirect=_redirect_of(response),
-            is_setup=bool(callers & {"on_start", "on_stop"}),
-            is_checked=response is not None and has_client_returned,
+            # Locust has no event for the end of `on_start`, which each TaskSet can have too.
+            is_setup=any(caller.co_name in {"on_start", "on_stop"} for caller in callers),
+            is_checked=has_client_returned and not _END_OF_CHECK.isdisjoint(callers),
             stored=_stored_value(context),
         )
         self._write(line)

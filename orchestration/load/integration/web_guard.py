@@ -79,15 +79,21 @@ def hidden_fields(
 
 
 def origin_of(url: str | None) -> str | None:
-    """Scheme, host and port of an address, to compare whether two addresses are one server."""
+    """Scheme, host and port of an address, to compare whether two addresses are one server.
+
+    An address that can name its server in another way is returned whole. For example, libpq accepts
+    several hosts, keywords instead of a URL, and a parameter such as ``?host=other``.
+    """
     if not url:
         return None
     try:
         parts = urlsplit(url)
         port = parts.port or DEFAULT_PORTS.get(parts.scheme)
     except ValueError:
-        return None
-    return f"{parts.scheme}://{(parts.hostname or '').lower()}:{port}"
+        return url
+    if not parts.hostname or "?" in url or "#" in url or url.count("@") > 1:
+        return url
+    return f"{parts.scheme}://{parts.hostname.lower()}:{port}"
 
 
 def _is_own(host: str, names: Collection[str]) -> bool:

@@ -6,6 +6,7 @@ import gc
 import itertools
 import logging
 import math
+import re
 import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -133,7 +134,9 @@ class Run:
 
     def take_part(self, next_request: Callable[[], Request], *, closed: bool) -> None:
         """Sends a user's requests until the end; in an open loop the first user sends them all."""
-        if closed or not self.plan.is_open_loop:
+        # Two loops cannot share the client.
+        has_schedule = self._measurement is not None and self._measurement.has_schedule
+        if (closed or not self.plan.is_open_loop) and not has_schedule:
             self._ensure_begun(0).serve_user(next_request)
         elif self._measurement is None:
             self._ensure_begun(START_LEAD_NS).follow_schedule(next_request)
@@ -185,6 +188,10 @@ class _Measurement:
         self._cpu_start_ns = time.process_time_ns()
         self._ticker = gevent.spawn(self._tick)
 
+    @property
+    def has_schedule(self) -> bool:
+        return self._open is not None
+
     def follow_schedule(self, next_request: Callable[[], Request]) -> None:
         """Sends all requests of an open loop, from the caller's greenlet."""
         plan, share = self._run.plan, self._run.share
@@ -192,8 +199,11 @@ class _Measurement:
         self._open = OpenLoop(
             self._client, self._recorder, closed_loop_model, plan.in_flight_limit(share)
         )
+        # The schedule of each new rate has all of the requests again.
+        limit = share.of_total(plan.total_requests) if plan.total_requests else None
+        offsets_ns = itertools.islice(self._offsets_ns(), limit)
         try:
-            self._open.run(self._start_ns, self._offsets_ns(), next_request)
+            self._open.run(self._start_ns, offsets_ns, next_request)
         except Exception as error:  # noqa: BLE001 - reported to Locust
             self._run.on_done(error)
         else:
@@ -324,21 +334,22 @@ def _log_summary(result: TrialResult) -> None:
 MAX_BATCH_KEYS = 128
 MAX_BATCH_BYTES = 512 * 1024
 BATCHES_IN_FLIGHT = 8
+RECORDS_STREAM = 0xFFFFFF  # the streams of clients count up from 0
+# The start of a value that `value_maker` has made for a client.
+_CLIENTS_VALUE = re.compile(rf"[0-9a-f]{{10}}(?!{RECORDS_STREAM:x})[0-9a-f]{{6}}-")
+SAMPLED_KEYS = 100
 
 
 def load_records(client: Client, plan: LoadPlan) -> bool:
     """Writes a value to each of the plan's keys, unless they exist; returns whether it did.
 
-    The last key is written after all others. So all exist if the first and the last have values of
-    the planned sizes; and if a batch fails, the next call writes all of them again.
+    The last key is written after all others. So if a batch fails, the next call writes all of them
+    again.
     """
-    last = plan.record_count - 1
-    if all(
-        _is_record(client.ask(Read(key_name(number, plan.key_prefix))), plan)
-        for number in (0, last)
-    ):
+    if _has_records(client, plan):
         return False
-    value_of = value_maker(plan, stream=0xFFFFFF)  # the streams of clients count up from 0
+    last = plan.record_count - 1
+    value_of = value_maker(plan, RECORDS_STREAM)
     size = max(1, min(MAX_BATCH_KEYS, MAX_BATCH_BYTES // plan.value_bytes[1]))
     batches = (
         client.batches(
@@ -352,6 +363,19 @@ def load_records(client: Client, plan: LoadPlan) -> bool:
     client.ask_all(itertools.chain.from_iterable(batches), at_once=BATCHES_IN_FLIGHT)
     client.ask(Write(key_name(last, plan.key_prefix), value_of()))
     return True
+
+
+def _has_records(client: Client, plan: LoadPlan) -> bool:
+    """The last key proves that the others exist, unless a client has written it at random."""
+    last = plan.record_count - 1
+    last_value = client.ask(Read(key_name(last, plan.key_prefix)))
+    if not _is_record(last_value, plan):
+        return False
+    count = SAMPLED_KEYS if _CLIENTS_VALUE.match(last_value) else 1
+    numbers = {last * index // count for index in range(count)}
+    reads = (Read(key_name(number, plan.key_prefix)) for number in numbers)
+    values = client.ask_all(reads, at_once=BATCHES_IN_FLIGHT)
+    return all(_is_record(value, plan) for value in values)
 
 
 def _is_record(value: str | None, plan: LoadPlan) -> bool:

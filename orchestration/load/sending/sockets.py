@@ -72,6 +72,7 @@ class SocketClient(Client):
         self._target, self._token = target, token
         self._timeout_ns = round(timeout_s * NS_PER_S)
         self._leader = leader
+        self._write_quorum: int | None = None
         self._nodes: dict[str, Node] = {}
         self._watch = make_watch(self._others.fds)
         self._reads, self._writes = self._watch.reads, self._watch.writes
@@ -88,6 +89,7 @@ class SocketClient(Client):
 
     def prepare(self, write_quorum: int | None) -> None:
         self._leader.protocol.prepare(self.ask, write_quorum)
+        self._write_quorum = write_quorum
 
     def followers(self) -> list[str]:
         return self._leader.protocol.followers(self.ask)
@@ -96,6 +98,8 @@ class SocketClient(Client):
         if self._protocol(target).address == self._leader.protocol.address:
             return False
         leader = self._node(target)
+        if self._write_quorum:
+            leader.protocol.set_write_quorum(self._write_quorum)
         del self._nodes[target]
         self._nodes[self._target], self._leader, self._target = self._leader, leader, target
         return True

@@ -54,7 +54,7 @@ def snapshot(cluster):
     """All settings and objects, as the server reports them."""
     if cluster.engine.name != "kv":
         return owners.seen(cluster)
-    control, urls = cluster._control, [node.url for node in cluster.nodes]
+    control, urls = cluster._control, [node.url for node in cluster.nodes if not node.process_state]
     if not (leader := newest_leader(control.healths(urls))):
         return "no leader"
     cluster.lead(leader)  # `chaos` announces that it may leave another leader

@@ -66,6 +66,7 @@ class Servers:
         primary = self.start(*settings)
         replica = self.start(*settings, f"replicaof {HOST} {primary.port}")
         wait_for(lambda: replica.info()["master_link_status"] == "up", "replication")
+        wait_for(lambda: "state=online" in primary.info()["slave0"], "the primary to notice")
         return primary, replica
 
     def sentinel(self, primary, *settings, down_after_ms=3_600_000, engine="valkey"):

@@ -16,6 +16,8 @@ from tests.cluster.drill import advice
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.in_process import latest_summary, quorumeter  # noqa: F401 - a fixture
 from tests.cluster.drill.proxies import HAPROXY, running_haproxy
+from tests.cluster.nodes import http_client
+from tests.features import require_disk
 from tests.orchestration.clusters import described
 
 # ruff: noqa: F811 - pytest passes the imported fixture
@@ -74,6 +76,27 @@ def test_keys_are_read_and_removed_without_touching_others(make_cluster, monkeyp
         with pytest.raises(ProbeError, match=r"token|invalid") as failure:
             KvProbe(url, token, TABLE).connect(for_writes=True)
         assert "hush" not in str(failure.value)
+
+
+def test_keys_are_removed_within_the_batch_limit_of_the_node(make_cluster):
+    cluster = make_cluster(0, 0, MAX_BATCH_OPERATIONS="2")
+    cluster.wait_ready()
+    cluster.put_many([(f"{TABLE}:{number}", "1") for number in range(9)])
+    with closing(KvProbe(cluster.leader.url, "", TABLE).connect(for_writes=True)) as session:
+        session.drop()
+    assert drill_keys(cluster, cluster.leader.url) == []
+
+
+def test_follower_without_a_disk_is_not_said_to_flush(make_cluster, tmp_path):
+    require_disk()
+    cluster = make_cluster(1, 1)
+    cluster.stop()
+    cluster.client = http_client(timeout_s=20)
+    cluster.leader.environment["DATA_DIR"] = str(tmp_path / "leader")
+    cluster.start(*cluster.nodes)
+    cluster.wait_ready()
+    with closing(KvProbe(cluster.leader.url, "", TABLE).connect(for_writes=True)) as session:
+        assert session.describe().durability == "k=1, acknowledged from memory by some nodes"
 
 
 @pytest.mark.parametrize("token", ["", TOKEN])
@@ -150,7 +173,7 @@ def test_crash_of_the_background_clusters_leader_is_measured(tool, quorumeter):
         quorumeter("down")
     summary = latest_summary()
     assert (result.code, summary["failovers"], summary["result"]) == (0, 1, "passed"), result
-    assert "a new server (leader of epoch 2)" in result.err
+    assert "a new server (127.0.0.1:" in result.err
 
 
 def test_each_round_fails_over_and_a_breach_exits_with_99(make_cluster, quorumeter):

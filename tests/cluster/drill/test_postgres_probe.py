@@ -367,6 +367,16 @@ def test_interrupted_wait_for_standbys_is_unknown(
     wait_for(lambda: servers.sql(f"TABLE {probe.table}") == [(1,)], "the write to be visible")
 
 
+def test_canceled_wait_is_noticed_where_warnings_are_suppressed(servers):
+    probe = probe_at(url_of(servers.primary, query="?options=-cclient_min_messages%3Derror"))
+    with session_with_table(probe) as session:
+        with write_waiting_for_standby(servers, session, 1) as failure:
+            servers.sql(f"SELECT pg_cancel_backend(pid) {WAITING_FOR_STANDBY}")
+            assert failure.result(TIMEOUT_S)[:2] == (Symptom.TIMED_OUT, False)
+        # A pooler would pass a changed setting on to its next client.
+        assert session._query("SHOW client_min_messages") == ["error"]
+
+
 def test_another_warning_leaves_a_write_acknowledged(servers):
     """A server that is overdue for a vacuum warns in every transaction."""
     probe = probe_at(url_of(servers.primary))

@@ -200,7 +200,9 @@ def test_only_one_of_two_later_commands_finishes_a_killed_drill(store, killed_dr
         results = [*pool.map(drill.run_later, ["down", "down"])]
     assert [result.returncode for result in results] == [0, 0]
     assert "".join(result.stderr for result in results).count("Made the final check") == 1
-    assert [check["is_final"] for check in drill.lines("events.jsonl")] == [True]
+    assert [
+        event["is_final"] for event in drill.lines("events.jsonl") if event["type"] == "check"
+    ] == [True]
     assert (drill.summary["status"], drill.summary["lost"]) == ("interrupted", 1)
     assert drill.folder.name in (drill.out / "index.html").read_text()
 

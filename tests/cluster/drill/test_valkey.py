@@ -316,6 +316,23 @@ def test_write_with_too_few_acknowledgments_is_unknown(servers, monkeypatch, que
     assert primary.numbers(TABLE) == {1, 2, 3}
 
 
+def test_replica_that_awaits_its_first_sync_does_not_count(servers):
+    primary = servers.start("repl-diskless-sync-delay 1000")
+    servers.start(f"replicaof {HOST} {primary.port}")
+    wait_for(lambda: primary.info()["connected_slaves"] == "1", "the replica")
+    cluster = cluster_of("redis", url=primary.url)
+    assert (cluster.quorum().followers, cluster.counted()) == (0, [])
+    assert [node.state for node in cluster.status().nodes] == ["up", "unreachable"]
+
+
+def test_reader_of_the_replication_stream_is_no_follower(servers):
+    primary = servers.start()
+    with socket.create_connection((HOST, primary.port)) as reader:
+        reader.sendall(b"SYNC\r\n")
+        wait_for(lambda: primary.info()["connected_slaves"] == "1", "the reader")
+        assert servers.session(primary.url).describe().revealed.followers == 0
+
+
 @pytest.mark.parametrize("privileges", ["+info", "+client|info", ""])
 def test_servers_and_their_roles_are_told_apart_with_any_privileges(servers, privileges):
     user = f"{APP} -info {privileges}"

@@ -190,9 +190,11 @@ async def test_each_item_arrives_when_it_is_due_and_never_before(is_fifo, timer,
 
 async def test_item_that_is_due_sooner_does_not_wait_for_those_before_it():
     """The timer is set for whatever is due next, also if that comes last."""
-    receiver = Receiver()
+    stopped_ns = time.perf_counter_ns()  # on a busy machine, the call can take over 1 ms
+    receiver = Receiver(lambda: stopped_ns or time.perf_counter_ns())
     receiver.wire.carry([("late", HOUR_NS), ("soon", MS), ("now", 0)], is_fifo=False)
     assert receiver.items == ["now"]
+    stopped_ns = 0
     await until(lambda: receiver.items == ["now", "soon"])
     assert len(receiver.wire) == 1
     receiver.wire.close()

@@ -75,6 +75,22 @@ async def test_lowering_waits_for_the_leaders_own_disk(make_network, folder, mon
         await leader.stop()
 
 
+async def test_lowering_takes_effect_although_the_log_drops_its_record_at_once(make_network):
+    """A full log is trimmed by the same acknowledgment that commits the record."""
+    network = make_network(1)
+    leader = await network.start_leader(write_quorum=1)
+    changes = leader.quorum_changes
+    leader.log.max_bytes = 2_000
+    changes.begin(0)
+    leader.writes.append(Operation.PUT, "k", "v" * 2_000, None)
+    await network[1].client.has_sent(2)
+    network[1].client.acknowledge(2)
+    network[1].client.acknowledge(1)
+    assert leader.log.get(1) is None
+    assert (leader.write_quorum, changes.now.lowering) == (0, None)
+    await leader.stop()
+
+
 # --- a change that is asked for again -----------------------------------------------------------
 
 

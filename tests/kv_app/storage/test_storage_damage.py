@@ -240,6 +240,7 @@ def check_same_or_refused(outcome, where):
     return False
 
 
+@pytest.mark.extended  # it takes seconds
 @pytest.mark.parametrize("pattern", FILES)
 def test_file_with_a_flipped_bit_is_refused_or_changes_nothing(pattern, sample):
     """Data is checked wherever it is; what is no data may be damaged without harm."""

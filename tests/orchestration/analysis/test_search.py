@@ -281,6 +281,15 @@ def test_majority_confirmation_reports_its_votes():
     assert (finding.kind, finding.votes) == ("sustained", (2, 3))
 
 
+def test_void_trials_above_leave_a_lower_bound():
+    finding, _ = find(SEARCH, lambda rate_per_s: "met" if rate_per_s <= 400 else "void")
+    assert (finding.kind, SEARCH.rate_per_s(finding.rung), finding.votes) == (
+        "at-least",
+        400,
+        (3, 3),
+    )
+
+
 def test_void_confirming_trial_is_repeated():
     """It is neither for nor against the rate, and two in a row end the search."""
     base = _climb_to_confirmation()

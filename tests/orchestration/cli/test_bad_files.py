@@ -88,17 +88,20 @@ def test_oversized_file_is_refused_with_its_limit(quorumeter, line):
     assert "iB, the limit for " in message
 
 
-@pytest.mark.parametrize("start", ["", '{"value": ', '[{"value": ', "{:value "])
+@pytest.mark.parametrize(
+    ("start", "end"), [("", ""), ('{"value": ', "}"), ('[{"value": ', "}"), ("{:value ", "}")]
+)
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_deeply_nested_history_is_refused(quorumeter, start, is_closed):
-    end = DEEP.replace("[", "]") if is_closed else ""
-    Path("deep").write_text(f"{start}{DEEP}{end}}}")
+def test_deeply_nested_history_is_refused(quorumeter, start, end, is_closed):
+    closing = DEEP.replace("[", "]") if is_closed else ""
+    Path("deep").write_text(f"{start}{DEEP}{closing}{end}")
     code, message = quorumeter("check deep")
     assert code == ExitCode.USAGE
     assert "Cannot read deep" in message
     # Later versions recurse as far as the stack allows, and may then find the syntax error.
     if sys.version_info < (3, 14):
-        assert "nested too deeply" in message
+        is_mismatched = start == "{:value " and not is_closed  # EDN's brackets are checked first
+        assert ("does not match" if is_mismatched else "nested too deeply") in message
 
 
 @on_posix

@@ -99,7 +99,7 @@ def test_the_last_value_of_an_option_counts(command, capsys):
         if not isinstance(option, click.Option) or option.multiple or option.is_flag:
             continue
         run([command, option.opts[0], "1", option.opts[0], "2", "--help"])
-        told = f"was passed 2 times, and the last one counts: {option.opts[0]} 2\n"
+        told = f"{option.opts[0]} was passed 2 times, and the last one counts.\n"
         assert told in capsys.readouterr().err
 
 

@@ -98,6 +98,11 @@ def test_other_programs_are_named_if_they_were_measured():
         assert any(cause.startswith("Other programs") for cause in causes) == is_named
 
 
+def test_no_rate_is_suggested_that_breaches_a_threshold():
+    scenario = recorded("delay-1000").manifest.scenario | {"thresholds": ["rate >= 500/s"]}
+    assert summarise(recorded("delay-1000", scenario=scenario)).next_command is None
+
+
 MEASUREMENTS = st.fixed_dictionaries(
     {
         "status": st.sampled_from(["machine-bound", "generator-bound", "saturated"]),
@@ -184,9 +189,40 @@ def test_more_processes_need_a_busy_generator_and_idle_cores(
     rows = simulated_search.rows(goal, {0: simulated_search.limited(2_000, 500)})
     manifest = {"machine": {"cores": cores}, "command": ["quorumeter", "saturate"]}
     folder = simulated_search.write_run(tmp_path, goal, [row | use for row in rows], **manifest)
-    helps = suggested and os.name != "nt"
-    expected = f"quorumeter saturate --processes {suggested}" if helps else None
-    assert search_page(folder).next_command == expected
+    option = "--workers" if os.name == "nt" else "--processes"
+    page = search_page(folder)
+    assert page.next_command == (suggested and f"quorumeter saturate {option} {suggested}")
+    assert suggested or "--expect-workers" in page.warnings[-1].remedy
+
+
+@pytest.mark.parametrize(
+    ("engine", "options", "command", "advice"),
+    [
+        ("kv", "--expect-workers 1", "quorumeter saturate --expect-workers 2", "more workers"),
+        ("postgres", "", None, "`--pgbench` needs less"),
+    ],
+)
+def test_a_lagging_generator_gets_the_remedy_that_applies(
+    tmp_path, engine, options, command, advice
+):
+    goal = simulated_search.goal([0])
+    rows = simulated_search.rows(goal, {0: simulated_search.limited(2_000, 500)})
+    manifest = {"engine": engine, "command": ["quorumeter", "saturate", *options.split()]}
+    page = search_page(simulated_search.write_run(tmp_path, goal, rows, **manifest))
+    assert page.next_command == command
+    assert advice in page.warnings[-1].remedy
+
+
+def test_lower_bound_after_invalid_trials_is_explained(tmp_path):
+    def store(rate_per_s, number):
+        void = {"stamp": "invalid", "samples": 0} if rate_per_s > 500 else {}
+        return simulated_search.queue(2_000)(rate_per_s, number) | void
+
+    goal = simulated_search.goal([0])
+    page = search_page(
+        simulated_search.write_run(tmp_path, goal, simulated_search.rows(goal, {0: store}))
+    )
+    assert "were inconclusive" in page.warnings[-1].cause
 
 
 def why_open(sweep, requirement, losses=(), searches=()):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 import pytest
@@ -148,3 +149,9 @@ def test_trials_of_the_search_have_enough_writes_for_the_percentile():
     assert lowest_per_s == pytest.approx(262.5)
     assert created.search_duration_s(SHORT, lowest_per_s) == 4.0
     assert created.search_duration_s(SHORT, 350) == pytest.approx(3.0, abs=0.1)
+
+
+def test_random_arrivals_need_more_requests_to_spare():
+    goal_of = partial(make_goal, objective="p95 < 1s", precision=0.1, confirm=3)
+    poisson = goal_of(replace(SHORT, arrivals="poisson"))
+    assert poisson.search.lowest_rate_per_s * SHORT.duration_s > 200 + 3 * 200**0.5

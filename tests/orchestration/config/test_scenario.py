@@ -18,8 +18,10 @@ from orchestration.config.scenario import (
     Scenario,
     burn_ins,
     expected_duration_s,
+    expected_loading_s,
     expected_trial_s,
     plan,
+    records_bytes,
     written_bytes,
 )
 from orchestration.engines.interface.spec import Attached, ClusterSpec
@@ -140,6 +142,12 @@ def test_a_bad_setting_is_refused_by_its_name(changes, name):
         replace(SCENARIO, **changes)
 
 
+def test_burn_in_of_a_long_trial_is_short():
+    long = replace(SCENARIO, trials=1, quorums=(1,), duration_s=100.0)
+    assert [trial.duration_s for trial in burn_ins(long)] == [10]
+    assert 110 < expected_duration_s(long) < 130
+
+
 def test_burn_in_has_the_largest_k_and_needs_a_warm_up():
     """One for each kind of cluster."""
     assert [trial.k for trial in burn_ins(SCENARIO)] == [5]
@@ -164,6 +172,20 @@ def test_expected_trial_of_counted_writes_grows_with_k():
     )
     assert expected_trial_s(seed_like, 3) == pytest.approx(10 * 0.5 + 1.0)
     assert expected_trial_s(seed_like, 5) > expected_trial_s(seed_like, 1)
+
+
+@pytest.mark.parametrize(("duration_s", "expected_s"), [(None, 101), (200.0, 101), (20.0, 21)])
+def test_counted_requests_of_an_open_loop_take_as_long_as_their_arrivals(duration_s, expected_s):
+    counted = replace(SCENARIO, rate_per_s=10.0, total_requests=1_000, duration_s=duration_s)
+    assert expected_trial_s(counted, 0) == expected_trial_s(counted, 5) == expected_s
+
+
+def test_records_are_counted_on_the_cluster_of_each_size():
+    etcd = ClusterSpec(engine="etcd", followers=4, ack="fsync")
+    five = replace(SCENARIO, workload="ycsb-a", cluster=etcd, quorums=(2,), acks=("fsync",))
+    sizes = replace(five, quorums=(0, 1, 2))
+    assert records_bytes(sizes) == records_bytes(five) * (1 + 3 + 5) / 5
+    assert expected_loading_s(sizes) == 3 * expected_loading_s(five)
 
 
 def test_written_bytes_hold_all_values_of_all_trials():

@@ -169,6 +169,8 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
             "it must be a range of delays in ms, such as 0:100",
         ),
         ("[cluster]\nsettings = {a = true}\n", 2, "it must be a table of strings and numbers."),
+        ('[load]\ninit = "a\\u0000b"\n', 2, "load.init has a NUL character"),
+        ('[load]\npgbench = ["a\\u0000b"]\n', 2, "load.pgbench has a NUL character"),
         ("\ncluster = 3\n", 2, "cluster was given '3', but it must be a table."),
     ],
 )

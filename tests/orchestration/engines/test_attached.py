@@ -5,9 +5,11 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import time
+import traceback
 import uuid
 from contextlib import closing, contextmanager, suppress
 from urllib.parse import urlsplit
@@ -15,6 +17,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from orchestration import shell
+from orchestration.cli.main import run
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.base import faults
 from orchestration.engines.base.attached import AttachedCluster
@@ -463,6 +466,12 @@ def test_majority_in_the_url_is_one_k(theirs):
     assert (cluster.ack(), cluster.quorum()) == ("majority", (1, FOLLOWERS, True))
 
 
+@pytest.mark.engines("mongodb")
+def test_positions_have_the_unit_that_is_shown(theirs):
+    assert attached(theirs).positions().leader == pytest.approx(time.time() * 1_000, rel=0.01)
+    assert theirs.engine.lag_unit == "millisecond"
+
+
 @pytest.mark.engines("mariadb")
 def test_replica_that_does_not_acknowledge_is_not_a_follower(theirs):
     """A reporting replica, for example; it is not waited for at the start or at the end."""
@@ -487,6 +496,121 @@ def test_replica_that_does_not_acknowledge_is_not_a_follower(theirs):
     finally:
         acknowledge(1)
     assert seen(theirs) == before
+
+
+@pytest.mark.engines("etcd")
+def test_member_that_has_not_started_has_no_position(theirs, monkeypatch):
+    cluster = attached(theirs)
+    joining = {"ID": "1", "peerURLs": ["http://127.0.0.1:9"]}  # as after `etcdctl member add`
+    members = [*cluster._members(), joining]
+    monkeypatch.setattr(cluster, "_members", lambda: members)
+    assert tuple(cluster.positions().followers[-1])[:2] == ("http://127.0.0.1:9", None)
+
+
+@pytest.mark.engines("etcd")
+def test_members_are_reached_at_the_urls_of_follower(theirs, monkeypatch):
+    """As through a tunnel. A member that is not named keeps the URL that it advertises."""
+    named, unnamed = theirs.follower_urls
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        nowhere = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        assert attached(theirs, follower_urls=(nowhere,)).compare().status == "error"
+        cluster = attached(theirs, follower_urls=(named,))
+        members = [
+            member | {"clientURLs": [nowhere]} if named in member["clientURLs"] else member
+            for member in cluster._members()
+        ]
+        monkeypatch.setattr(cluster, "_members", lambda: members)
+        statuses = {replica.url: replica.status for replica in cluster.compare().replicas}
+        assert statuses == {named: "match", unnamed: "match"}
+        assert None not in [follower.position for follower in cluster.positions().followers]
+
+
+@pytest.mark.engines("etcd")
+@pytest.mark.parametrize("secret", [f"{SECRET} ", f"{SECRET}\r", f"{SECRET}é"])
+def test_token_that_is_no_header_value_is_not_printed(theirs, secret):
+    with pytest.raises(ClusterError, match="not an etcd token") as refused:
+        cluster_of("etcd", url=theirs.leader_url, secret=secret).quorum()
+    assert SECRET not in "".join(traceback.format_exception(refused.value))
+
+
+@pytest.mark.engines("postgres")
+def test_database_without_an_encoding_can_be_used(theirs):
+    """initdb chooses SQL_ASCII under the locale C."""
+    theirs._ask(theirs.leader_url, "CREATE DATABASE raw TEMPLATE template0 ENCODING 'SQL_ASCII'")
+    cluster = attached(theirs, theirs.leader_url.replace("/postgres", "/raw"), follower_urls=())
+    try:
+        assert cluster.leftover() is None
+        cluster.start()
+        cluster.set_quorum(FOLLOWERS)
+    finally:
+        cluster.stop()
+        theirs._ask(theirs.leader_url, "DROP DATABASE raw WITH (FORCE)")
+
+
+@pytest.mark.engines("postgres")
+def test_status_requires_no_right_to_write(theirs):
+    admit(theirs, ["pg_monitor"], SECRET)
+    cluster = as_guest(theirs)
+    try:
+        assert cluster.status().leader_url
+    finally:
+        cluster.stop()
+        dismiss(theirs, SECRET)
+
+
+@pytest.mark.engines("mariadb", "mysql")
+def test_status_reports_a_fallback_to_asynchronous_replication(theirs, monkeypatch, capsys):
+    monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+    status = ["status", "--attach", theirs.leader_url]
+
+    def sql(statement):
+        return theirs._ask(theirs.leader_url, statement)
+
+    ((name, timeout_ms),) = sql(
+        "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'semi_sync_(master|source)_timeout'"
+    )
+    replicas = theirs.nodes[1:]
+    theirs.set_quorum(1)
+    try:
+        assert run(status) == 0
+        sql(f"SET GLOBAL {name} = 1")
+        for replica in replicas:
+            faults.begin("pause", theirs, replica)
+        wait_until(
+            lambda: sql("DROP DATABASE IF EXISTS none") or theirs._semi_sync()["status"] == "OFF",
+            "a commit has timed out",
+        )
+        assert run(status) == 2
+        assert "replication is asynchronous" in capsys.readouterr().err
+    finally:
+        for replica in replicas:
+            faults.end("pause", theirs, replica)
+        sql(f"SET GLOBAL {name} = {timeout_ms}")
+        theirs.set_quorum(0)
+    assert run(status) == 0
+
+
+@pytest.mark.engines("valkey")
+def test_flush_is_claimed_only_if_the_replicas_make_it_too(theirs, monkeypatch):
+    assert attached(theirs, f"{theirs.leader_url}?wait=aof").ack() == "waitaof"
+    named, unnamed = attached(theirs), attached(theirs, follower_urls=())
+    monkeypatch.setattr(type(named), "_syncs_each_write", lambda self, url: url == self.leader_url)
+    assert (named.ack(), unnamed.ack()) == ("memory", "unknown")
+
+
+@pytest.mark.engines("valkey")
+def test_flush_is_unknown_if_the_server_hides_its_settings(theirs, monkeypatch):
+    cluster = attached(theirs)
+    monkeypatch.setattr(cluster, "_ask", lambda *words: [] if "CONFIG" in words else ask(*words))
+    assert cluster.ack() == "unknown"
+
+
+@pytest.mark.engines("valkey")
+def test_primary_does_not_vouch_for_the_flush_of_a_replica(theirs, monkeypatch):
+    cluster = attached(theirs, follower_urls=(theirs.leader_url, next(iter(theirs.follower_urls))))
+    monkeypatch.setattr(cluster, "_syncs_each_write", lambda _url: True)
+    assert cluster.ack() == "unknown"
 
 
 @pytest.mark.engines("etcd")
@@ -542,6 +666,56 @@ def test_compared_with_no_replica_is_not_a_match(theirs):
     """MariaDB and MySQL do not report their replicas' positions."""
     status = attached(theirs, follower_urls=()).compare().status
     assert status == ("none" if theirs.engine.name in {"mariadb", "mysql"} else "match")
+
+
+@pytest.mark.engines("postgres", "mariadb", "mongodb", "valkey", "etcd")
+def test_leader_is_not_compared_with_itself(theirs):
+    """A list of all nodes stays valid after a failover, so --follower may name the leader."""
+    alias = theirs.leader_url.replace("127.0.0.1:", "127.0.0.1:0")
+
+    def compared(*urls):
+        cluster = attached(theirs, follower_urls=urls)
+        cluster.start()
+        try:
+            return cluster.compare()
+        finally:
+            cluster.stop()
+
+    for url in (theirs.leader_url, alias):
+        assert len(compared(url).replicas) == (0 if theirs.engine.name == "mariadb" else FOLLOWERS)
+    assert len(compared(alias, *theirs.follower_urls).replicas) == FOLLOWERS
+
+
+@pytest.mark.engines("postgres")
+def test_primary_is_not_listed_as_a_standby_to_read_from(theirs):
+    assert not attached(theirs, follower_urls=(theirs.leader_url,)).follower_urls
+
+
+@pytest.mark.engines("postgres")
+def test_standby_that_is_catching_up_cannot_acknowledge(theirs):
+    """This one reports a position, and then reads none of the WAL that it lacks."""
+    url, cluster = theirs.leader_url, attached(theirs, follower_urls=())
+    ((start, position),) = theirs._ask(
+        url, "SELECT lsn::text, (lsn - '0/0')::bigint FROM pg_current_wal_lsn() AS lsn"
+    )
+    options = {"password": SECRET, "replication": "true", "application_name": "late"}
+    states = "SELECT state, sync_state FROM pg_stat_replication WHERE application_name = 'late'"
+    with closing(pytest.importorskip("psycopg").connect(url, **options)) as late:
+        late.pgconn.exec_(b"CREATE_REPLICATION_SLOT late TEMPORARY PHYSICAL RESERVE_WAL")
+        theirs._ask(url, "SELECT pg_logical_emit_message(true, 'test', repeat('x', 40000000))")
+        late.pgconn.exec_(f"START_REPLICATION SLOT late {start}".encode())
+        try:
+            theirs.apply_quorum("ANY 1 (follower1, late)")
+            late.pgconn.put_copy_data(b"r" + position.to_bytes(8) * 3 + bytes(9))
+            late.pgconn.flush()
+            wait_until(lambda: theirs._ask(url, states) == [("catchup", "potential")], "it counts")
+            state = cluster.replication()
+        finally:
+            cluster.stop()
+            theirs.set_quorum(1)
+    wait_until(lambda: not theirs._ask(url, states), "it has disconnected")
+    assert state.quorum_setting.names == ("follower1",)
+    assert "If one more synchronous standby fails" in state.describe()[-1]
 
 
 def test_leader_that_is_down_is_an_error_of_the_comparison(theirs, monkeypatch):
@@ -809,6 +983,46 @@ def test_delayed_member_is_left_out(theirs):
     )
 
 
+def show_members(cluster, monkeypatch, *, down=0, **config):
+    """Have the primary report secondaries as down, or with another configuration."""
+    ask_server = cluster._ask
+    own = ask_server(cluster.leader_url, {"hello": 1})["me"]
+
+    def ask_changed(url, command, *database):
+        reply = ask_server(url, command, *database)
+        if "replSetGetConfig" in command:
+            for member in reply["config"]["members"]:
+                member.update({} if member["host"] == own else config)
+        if "replSetGetStatus" in command:
+            for member in [member for member in reply["members"] if member["name"] != own][:down]:
+                member.update(state=8, stateStr="(not reachable/healthy)")
+        return reply
+
+    monkeypatch.setattr(cluster, "_ask", ask_changed)
+
+
+@pytest.mark.engines("mongodb")
+def test_majority_in_the_url_is_never_taken_for_a_lower_k(theirs, monkeypatch):
+    cluster = attached(theirs, theirs.leader_url.replace("journal=false", "w=majority"))
+    show_members(cluster, monkeypatch, priority=0)
+    assert cluster.quorum() == (1, FOLLOWERS, True)
+    show_members(cluster, monkeypatch, down=FOLLOWERS)
+    with pytest.raises(ClusterError, match="w=majority waits for 1 secondary"):
+        cluster.quorum()
+
+
+@pytest.mark.engines("mongodb")
+def test_member_that_is_down_is_reported_but_does_not_fail_a_run(theirs, monkeypatch):
+    cluster = attached(theirs, follower_urls=())
+    show_members(cluster, monkeypatch, down=1)
+    assert sorted(node.state for node in cluster.status().nodes) == ["unreachable", "up", "up"]
+    cluster.start()
+    try:
+        assert len(cluster.positions().followers) == cluster.quorum().followers == 1
+    finally:
+        cluster.stop()
+
+
 @pytest.mark.engines("valkey", "redis")
 def test_replica_that_is_never_promoted_is_left_out(theirs):
     url = next(iter(theirs.follower_urls))
@@ -817,6 +1031,18 @@ def test_replica_that_is_never_promoted_is_left_out(theirs):
         assert "is excluded because its replica-priority is 0" in attached(theirs).warning()
         assert attached(theirs).quorum().followers == 1
         assert len(attached(theirs).info().left_out_names) == 1
+    finally:
+        ask(url, "CONFIG", "SET", "replica-priority", "100")
+
+
+@pytest.mark.engines("valkey")
+def test_excluded_replica_does_not_vouch_for_the_flush_of_another(theirs, monkeypatch):
+    url = next(iter(theirs.follower_urls))
+    cluster = attached(theirs, follower_urls=(url,))
+    monkeypatch.setattr(cluster, "_syncs_each_write", lambda _url: True)
+    ask(url, "CONFIG", "SET", "replica-priority", "0")
+    try:
+        assert cluster.ack() == "unknown"
     finally:
         ask(url, "CONFIG", "SET", "replica-priority", "100")
 
@@ -872,6 +1098,36 @@ def test_former_replica_is_a_primary_until_it_replicates_again(theirs):
         theirs._ask(url, "RESET SLAVE ALL")
 
 
+@pytest.mark.engines("mariadb")
+def test_stopped_channel_does_not_hide_one_that_replicates(theirs):
+    url = theirs.leader_url
+    for name, port in zip("ab", free_ports(2), strict=True):
+        theirs._ask(url, f"CHANGE MASTER '{name}' TO MASTER_HOST='127.0.0.1', MASTER_PORT={port}")
+    try:
+        theirs._ask(url, "START SLAVE 'b'")
+        with pytest.raises(ClusterError, match="also replicates from"):
+            attached(theirs).quorum()
+    finally:
+        for statement in ("STOP SLAVE 'b'", "RESET SLAVE 'a' ALL", "RESET SLAVE 'b' ALL"):
+            theirs._ask(url, statement)
+
+
+@pytest.mark.engines("mariadb", "mysql")
+def test_read_only_primary_is_refused_although_the_user_could_write(theirs):
+    theirs._ask(theirs.leader_url, "SET GLOBAL read_only = ON")
+    try:
+        with pytest.raises(ClusterError, match="is read-only"):
+            attached(theirs).examine()
+    finally:
+        theirs._ask(theirs.leader_url, "SET GLOBAL read_only = OFF")
+
+
+@pytest.mark.engines("valkey", "redis")
+def test_waitaof_that_the_server_rejects_is_refused(theirs):
+    with pytest.raises(RefusedError, match="WAITAOF failed"):
+        attached(theirs, f"{theirs.leader_url}?wait=aof").examine()
+
+
 @pytest.mark.engines("mariadb", "mysql")
 def test_fsync_is_reported_only_if_every_replica_is_known_to_sync(theirs):
     def set_everywhere(urls, **values):
@@ -884,9 +1140,13 @@ def test_fsync_is_reported_only_if_every_replica_is_known_to_sync(theirs):
         set_everywhere(theirs.follower_urls, sync_relay_log=1)
         assert attached(theirs).ack() == "fsync"
         assert attached(theirs, follower_urls=()).ack() == "memory"
+        # Like an asynchronous replica, the primary acknowledges nothing.
+        set_everywhere([theirs.leader_url], sync_relay_log=1)
+        others = (theirs.leader_url, next(iter(theirs.follower_urls)))
+        assert attached(theirs, follower_urls=others).ack() == "memory"
     finally:
         set_everywhere([theirs.leader_url], sync_binlog=0, innodb_flush_log_at_trx_commit=2)
-        set_everywhere(theirs.follower_urls, sync_relay_log=0)
+        set_everywhere([theirs.leader_url, *theirs.follower_urls], sync_relay_log=0)
 
 
 @pytest.mark.engines("mariadb")

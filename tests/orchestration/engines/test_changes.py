@@ -328,6 +328,10 @@ def test_k_0_and_the_current_k_need_no_change_and_no_privilege(theirs, monkeypat
         ("constraint_exclusion", "true"),
         ("log_statement", "DDL"),
         ("log_line_prefix", "%m "),
+        ("wal_compression", "on"),
+        ("log_directory", "./other//log"),
+        ("DateStyle", "iso, european"),
+        ("DateStyle", "SQL, US"),
         ("DateStyle", "german"),
         ("default_text_search_config", "french"),
     ],
@@ -429,6 +433,25 @@ def test_blocked_commits_are_a_problem(theirs, tmp_path, command):
     theirs.set_quorum(1)
     assert done.returncode == 2
     assert "has k=1, but 0 standbys that can acknowledge" in done.stderr
+
+
+@on_postgres
+@pytest.mark.parametrize("command", ["status", "parity"])
+@pytest.mark.parametrize(("absent", "exit_code"), [("db3", 0), ("db0, db3", 2)])
+def test_listed_standby_that_is_down_is_reported(theirs, tmp_path, command, absent, exit_code):
+    """A single name may be that of the primary."""
+    theirs.apply_quorum(f"ANY 1 (follower1, follower2, {absent})")
+    done = Tool(tmp_path).run(command, "--attach", theirs.leader_url, QUORUMETER_PASSWORD=SECRET)
+    theirs.set_quorum(1)
+    assert done.returncode == exit_code
+    assert "db3" in done.stderr
+
+
+@pytest.mark.engines("mariadb")
+def test_parity_that_compares_no_replica_is_inconclusive(theirs, tmp_path):
+    done = Tool(tmp_path).run("parity", "--attach", theirs.leader_url, QUORUMETER_PASSWORD=SECRET)
+    assert done.returncode == 2
+    assert "could not be compared: follower1, follower2" in done.stderr
 
 
 @pytest.mark.engines("postgres", "mariadb")

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from orchestration.engines.interface import replica_check
 from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.replica_check import SETTLE_TIMEOUT_S, Parity, compare_contents
 from orchestration.engines.interface.status import FollowerPosition, Positions
@@ -97,6 +98,34 @@ def test_follower_that_catches_up_is_waited_for_however_long_it_takes():
     comparison, waited_s = compared(FULL, *[at for at in range(5) for _ in range(polls)], 5)
     assert comparison.status == "match"
     assert waited_s > 4 * SETTLE_TIMEOUT_S
+
+
+@pytest.mark.parametrize(("arrival_s", "status"), [(25, "match"), (45, "mismatch")])
+def test_follower_is_waited_for_as_long_as_its_link_delays_a_write(arrival_s, status):
+    now_s = [0.0]
+
+    def sleep(seconds):
+        now_s[0] += seconds
+
+    cluster: Any = SimpleNamespace(
+        spec=described("valkey", delay_ms=(0, 30_000))[0],
+        leader_url="leader",
+        follower_urls={"known": "follower"},
+        positions=lambda: Positions(1, (FollowerPosition("f", int(now_s[0] > arrival_s)),)),
+        contents=lambda url: FULL if url == "leader" or now_s[0] > arrival_s else {},
+    )
+    assert compare_contents(cluster, clock=lambda: now_s[0], sleep=sleep).status == status
+
+
+def test_position_of_a_follower_is_waited_for_as_long_as_its_link_delays_a_write(monkeypatch):
+    monkeypatch.setattr(replica_check, "SETTLE_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(replica_check, "POLL_S", 0.0)
+    polls = count()
+    cluster: Any = SimpleNamespace(
+        spec=described("valkey", delay_ms=(0, 60_000))[0],
+        positions=lambda: Positions(1, (FollowerPosition("f", int(next(polls) > 5)),)),
+    )
+    assert replica_check.compare_positions(cluster).status == "match"
 
 
 def test_node_without_an_answer_is_an_error_and_no_exception():

@@ -100,6 +100,25 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
     assert not [path for path in shared if path.exists()]
 
 
+def test_snapshot_of_valkey_does_not_outlive_its_cluster(tmp_path, require_server):
+    """A replica also writes one when it copies its primary's data again."""
+    require_server("valkey")
+    cluster, left = cluster_of("valkey", followers=0, ack="memory", log_dir=tmp_path), {}
+    try:
+        cluster.start()
+        cluster._ask(cluster.leader_url, "SET", "old", "value")
+        cluster._ask(cluster.leader_url, "SAVE")
+        left = {path: path.read_bytes() for path in tmp_path.glob("*.rdb")}
+        cluster.stop()
+        assert not [*tmp_path.glob("*.rdb")]
+        for path, content in left.items():  # as after a run that was killed
+            path.write_bytes(content)
+        cluster.start()
+        assert cluster.contents(cluster.leader_url) == {}
+    finally:
+        cluster.stop()
+
+
 def test_follower_is_not_connected_to_a_leader_that_is_partitioned():
     """Not even when its own partition ends; only the new leader becomes reachable again."""
     cluster = ValkeyCluster(VALKEY, *described(followers=2))

@@ -37,6 +37,12 @@ def test_a_note_is_of_one_cluster_until_it_is_removed():
     assert recorded_settings("other") == {}
 
 
+def test_a_note_can_name_a_folder_that_is_not_valid_utf8():
+    settings = {"by_hand": "cd caf\udce9"}
+    record_settings("one", settings, reminder=settings["by_hand"])
+    assert recorded_settings("one") == settings
+
+
 @pytest.mark.parametrize("text", ["", "[]", "{}", "[" * 100_000])
 def test_a_damaged_note_is_none(tmp_path, text):
     """It must not keep a cluster from use."""

@@ -16,12 +16,13 @@ from urllib.parse import urlencode, urlsplit
 import httpx
 import pytest
 
-from orchestration.engines.base import faults
+from orchestration.engines.base import faults, local
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import NodeState
 from orchestration.engines.kv import KV
 from orchestration.engines.mongodb import runbook
+from orchestration.errors import PortTakenError
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -131,6 +132,17 @@ def test_values_of_any_length_are_quoted_and_read_back(engine, cluster):
             value = "'\\%s$1ü\"" * length
             assert "committed" in client.ask("write", "it's", value)
             assert client.ask("read", "it's") == {"value": value}
+
+
+@pytest.mark.engines("nats")
+def test_single_server_is_the_leader(engine, tmp_path):
+    folders = {"log_dir": tmp_path, "data_dir": tmp_path / "data"}
+    cluster = cluster_of(engine.name, followers=0, ack="memory", **folders)
+    try:
+        cluster.start()
+        wait_until(lambda: bool(cluster.status().leader_url), "there is no leader", 10)
+    finally:
+        cluster.stop()
 
 
 def test_target_can_be_checked_without_the_password(engine, cluster):
@@ -320,3 +332,16 @@ class CuttingProxy:
     def close(self):
         """Stop accepting connections."""
         self._server.close()
+
+
+@pytest.mark.parametrize("offset", [0, 1])
+def test_no_server_starts_if_a_requested_port_is_taken(tmp_path, monkeypatch, offset):
+    """The user's own server would answer in place of the node, and receive its setup."""
+    monkeypatch.setattr(local, "find_program", lambda _: tmp_path)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        cluster = cluster_of("valkey", followers=1, port=port - offset, log_dir=tmp_path)
+        monkeypatch.setattr(cluster, "_choose_ports", lambda: [*free_ports(offset), port])
+        monkeypatch.setattr(cluster, "launch", lambda _: pytest.fail("it was launched"))
+        with pytest.raises(PortTakenError, match=f"127.0.0.1:{port}.*another --port"):
+            cluster.start()

@@ -66,3 +66,10 @@ def test_unreachable_limit_gets_a_warning_with_a_remedy(changes, words):
     warnings = foreseen(scenario)
     assert len(warnings) == bool(words)
     assert all(word in warnings[0] for word in words)
+
+
+@pytest.mark.parametrize(("sizes", "is_warned"), [("1,3", True), ("3,5", False)])
+def test_reads_from_the_followers_of_a_single_member_get_a_warning(sizes, is_warned):
+    options = {"engine": "etcd", "sizes": sizes, "workload": "mixed", "read_from": "followers"}
+    warnings = foreseen(to_scenario(SweepRequest.from_options(options), fresh_seed=1))
+    assert any("Remove 1 from --size" in warning for warning in warnings) == is_warned

@@ -90,9 +90,9 @@ def test_an_objectives_own_text_says_the_same(objective):
         ("p99 << 50ms", "character 6 ('< 50ms')", "a number"),
         ("p99 < -5ms", "character 7 ('-5ms')", "a number"),
         ("p99 < infms", "character 7 ('infms')", "a number"),
-        ("p99 < 50", "the end", "a unit (us, ms or s)"),
-        ("p99 < 50 %", "character 10 ('%')", "a unit (us, ms or s)"),
-        ("p99 < 50msec", "character 9 ('msec')", "a unit (us, ms or s)"),
+        ("p99 < 50", "the end", "a unit (us, ms, s or m)"),
+        ("p99 < 50 %", "character 10 ('%')", "a unit (us, ms, s or m)"),
+        ("p99 < 50msec", "character 9 ('msec')", "a unit (us, ms, s or m)"),
         ("errors < 1", "the end", "a unit (%)"),
         ("rate > 5ms", "character 9 ('ms')", "a unit (/s)"),
         ("p99 < 5ms k=3", "character 11 ('k=3')", "'at k=LIST' or nothing more"),
@@ -115,9 +115,7 @@ def test_syntax_error_names_its_position(text, place, expected):
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("p99 < 3601s", "p99 cannot exceed 3,600,000ms"),
         ("errors < 101%", "errors cannot exceed 100%"),
-        ("rate > 100001/s", "rate cannot exceed 100,000/s"),
         ("errors of read < 1%", "errors always covers all requests"),
         ("p99 < 5ms" + " " * 300, "longer than 200 characters"),
     ],
@@ -305,6 +303,23 @@ def test_errors_of_an_invalid_configuration_can_breach_but_not_pass(text, status
     assert evaluated.status == status
     assert (evaluated.checks[0].measured is None) == (status == "unknown")
     assert outcome("rate > 9/s", bad).status == "unknown"
+
+
+def test_served_rate_is_the_planned_one_on_a_busy_machine_too():
+    busy = row(1, offered=1_000, achieved_rate=99.7, status="machine-bound")
+    assert outcome("rate >= 100/s", busy).status == "passed"
+
+
+def test_lag_of_the_generator_decides_no_limit_on_another_operation():
+    reads = operation(*[4.0] * 1_000)
+    reads.histograms["service"] = operation(*[0.4] * 1_000).histograms["response"]
+    lagging = row(1, operations={"write": operation(*[10.0] * 1_000), "read": reads})
+    assert outcome("p99 of read < 2ms", lagging).status == "unknown"
+
+
+def test_threshold_without_a_k_applies_to_all_that_were_planned():
+    (result,) = threshold_results.evaluate_all(["p99<1s"], cells(row(3)), [row(3)], [3, 4])
+    assert (result.status, result.reason) == ("unknown", "k=4 was not measured")
 
 
 def test_unmeasured_configuration_is_unknown():

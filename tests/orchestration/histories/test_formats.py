@@ -81,6 +81,17 @@ def test_history_survives_its_file(name, tmp_path):
     assert is_gzipped or (b'"schema"' in (tmp_path / name).read_bytes()) == name.endswith("jsonl")
 
 
+@pytest.mark.parametrize("process", ["nemesis", ":50123"])
+def test_process_that_would_be_read_as_jepsens_own_is_not_written(process):
+    with pytest.raises(HistoryError, match="Rename the process"):
+        format_history([did("read", 1, 0, 1, process=process)])
+
+
+def test_suffix_of_gzip_may_be_in_upper_case(tmp_path):
+    write_history(tmp_path / "A.EDN.GZ", HISTORY)
+    assert gzip.decompress((tmp_path / "A.EDN.GZ").read_bytes())
+
+
 def test_path_may_be_a_string(tmp_path):
     path = str(tmp_path / "a.edn.gz")
     write_history(path, HISTORY)
@@ -110,6 +121,7 @@ def test_whole_numbers_may_be_written_with_a_point(tmp_path):
         (GOOD.replace("kind", "Kind").encode(), "is missing the field kind (unknown fields: Kind)"),
         (line(kind="swap"), 'invalid kind, "swap". It must be read, write, delete, cas or'),
         (line(outcome="timeout"), "or under_acknowledged (record a timeout as unknown)"),
+        (line(schema=1, outcome="OK"), 'invalid outcome, "OK"'),
         (line(start_ns=-1), "invalid start_ns, -1. It must be a non-negative integer"),
         (line(process=None), "invalid process, null. It must be an integer or a string"),
         (line(value=1.5), "invalid value, 1.5. It must be a string, an integer or null"),
@@ -164,6 +176,8 @@ COLUMNS = """0\t:invoke\t:write\t3
 1\t:invoke\t:read\tnil
 1\t:ok\t:read\t3
 """
+LOG_FILE = "2024-01-02 03:04:05,678{GMT}\tINFO\t[jepsen worker 0] jepsen.util: "
+LOG_CONSOLE = "INFO [2024-01-02 03:04:05,678] jepsen worker 0 - jepsen.util "
 
 
 @pytest.mark.parametrize(
@@ -172,6 +186,9 @@ COLUMNS = """0\t:invoke\t:write\t3
         (LINES, DONE),
         (LINES + b"\n" + b'{"schema": 1}\n' + LINES, DONE * 2),
         (LINES + b"\n\xef\xbb\xbf" + LINES, DONE * 2),
+        (LINES * 2, DONE * 2),
+        (LINES + b'\xef\xbb\xbf{"schema": 1}\n' + LINES, DONE * 2),
+        (b"\n".join(map(msgspec.json.encode, EVENTS)).replace(b"\n", b"", 1), DONE),
         (msgspec.json.encode(DONE), DONE),
         (msgspec.json.encode(DONE) + b"\n" + msgspec.json.encode(DONE), DONE * 2),
         (msgspec.json.encode(EVENTS), DONE),
@@ -183,6 +200,8 @@ COLUMNS = """0\t:invoke\t:write\t3
             re.sub("(?m)^(?=.)", "INFO  jepsen.util - ", COLUMNS).expandtabs().encode(),
             IN_TURN,
         ),
+        (re.sub("(?m)^(?=.)", LOG_FILE, COLUMNS).encode(), IN_TURN),
+        (re.sub("(?m)^(?=.)", LOG_CONSOLE, COLUMNS).encode(), IN_TURN),
         (b" \n", []),
         (b"[]", []),
     ],
@@ -190,6 +209,9 @@ COLUMNS = """0\t:invoke\t:write\t3
         "ours",
         "two files of ours",
         "two files with a mark",
+        "two files without a last line break",
+        "the same with a mark and a schema",
+        "the same of Jepsen's events",
         "an array",
         "two arrays",
         "Jepsen's as an array",
@@ -198,6 +220,8 @@ COLUMNS = """0\t:invoke\t:write\t3
         "EDN in a list",
         "history.txt",
         "a log",
+        "jepsen.log",
+        "a log of the console",
         "nothing",
         "an empty array",
     ],
@@ -221,6 +245,13 @@ def test_appended_gzip_files_are_all_read(tmp_path):
     assert read_history(tmp_path / "a") == DONE * 2
 
 
+@pytest.mark.parametrize(("rest", "notes"), [(LINES, 1), (b"\n\0\0", 0)], ids=["text", "padding"])
+def test_text_after_gzip_data_is_not_skipped_silently(rest, notes, tmp_path):
+    (tmp_path / "a").write_bytes(gzip.compress(LINES) + rest)
+    history = read(tmp_path / "a")
+    assert (history.operations, len(history.notes)) == (DONE, notes)
+
+
 @pytest.mark.parametrize(
     ("data", "words"),
     [
@@ -229,6 +260,7 @@ def test_appended_gzip_files_are_all_read(tmp_path):
         (b'{"ClientId": 1,\n "Input": {"Type": "txn"},\n "Call": 1}', "etcd's own tests"),
         (b"process,kind\n1,read", "begins with 'process,kind'"),
         ("\N{NO-BREAK SPACE}".encode(), "matches no supported format"),
+        (b"[%b]" % line(value={"a": 1}), "element 1 has an invalid value"),
         (b'[{"process": 1,]', "the JSON array is malformed"),
         (b'{"f": "read", "type": "info", "process": 1}\n{]\n{}', "line 2 is not valid JSON"),
     ],
@@ -243,6 +275,8 @@ def test_unsupported_formats_are_refused_with_advice(data, words):
     [
         LINES + b'\n{"process": 3, "kind": "re',
         LINES.replace(b"\n", b'\n{"process": 3, "kind": "re'),
+        LINES.replace(b"\n", b'\n{"process": 3, "kind": "re{"schema": 1}\n'),
+        LINES + b'{"process": 3, "kind": "re',
         gzip.compress(LINES + b"\n" + b"{" * 99)[:-9],
         EDN.encode() + b'\n{:process 3, :type :info, :f :write, :value "te',
         b"[" + EDN.encode() + b"\n{:process 3, :value [1",
@@ -331,6 +365,19 @@ def test_value_may_include_key_and_version(asked, answered, done):
     assert operations(events(f"0 invoke {asked}", f"0 ok {answered}")) == [done]
 
 
+@pytest.mark.parametrize("error", ["timeout; retrying", 'no "quorum', "1) refused"])
+@pytest.mark.parametrize(("text", "value"), [("[7 3]", 3), ('[7 "a ]"]', "a ]"), ('#id "a"', "a")])
+def test_error_after_the_value_in_a_log_may_be_any_text(error, text, value):
+    log = f"0 :invoke :write {text}\n0 :info :write {text} {error}\n1 :invoke :write 4\n"
+    assert [op.value for op in operations(log)] == [value, 4]
+
+
+@pytest.mark.parametrize("node", ["1", "[1 2]"])
+def test_node_of_an_event_becomes_a_text(node):
+    """Our own format has no other, and a chart puts operations into sets."""
+    assert operations(events(f"0 invoke write 3 :node {node}"))[0].node == node
+
+
 def test_operation_without_completion_is_unknown():
     text = events("0 invoke write 3", "1 invoke read nil", "1 fail read :timeout", "2 info write 8")
     assert operations(text) == [
@@ -375,8 +422,17 @@ def test_operation_without_completion_is_unknown():
         ),
         ("[\n]}", "the } on line 2 has no opening bracket"),
         ("[{:a 1\n{:b 2}]", "the ] on line 2 does not match the { on line 1"),
+        (events("1 invoke read nil")[:-1] + "]", "the ] on line 1 does not match the { on line 1"),
+        (events("1 invoke cas [1 2)"), "the ) on line 1 does not match the [ on line 1"),
+        ("[" * 20 + ")" + "]" * 19, "the ) on line 1 does not match the [ on line 1"),
         ("{:a 1\n{:b 2}", "the { on line 1 is never closed"),
         ('{:a "\\q"}', "is not valid EDN"),
+        pytest.param("{:a " + "9" * 5_000 + "}", "is not valid EDN", id="huge number"),
+        ('{:a "\\q\n"}', "is not valid EDN"),
+        (events("1 invoke read nil", "1 ok read nil :time"), "event 2, the map has a key without"),
+        (events("1 invoke write 1", '1 ok write 1 :position "7"'), "a field of the wrong type"),
+        (events("1 invoke write 1", "1 ok write 1 :position [nil]"), "a field of the wrong type"),
+        ("0 :invoke :cas [1 2\n1 :invoke :read nil\n", "a value has an unclosed bracket"),
         ("#_{:a 1}", "Remove it and the value"),
     ],
 )

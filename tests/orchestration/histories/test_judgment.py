@@ -285,3 +285,18 @@ def test_initial_value_is_suggested_unless_the_key_was_written_before(written_ke
     read = did("read", 0, 5, 6, key="a")
     suggestions = hints([did("write", 1, 0, 1, key=written_key), read], [read])
     assert any("--initial 0" in text for text in suggestions) is is_suggested
+
+
+def test_read_of_an_unwritten_value_is_not_serializable_without_a_position():
+    judgment = judge([PLACED[0], did("read", 7, 2, 3)], Model.SERIALIZABLE)
+    assert judgment.verdict == "violated"
+    assert judgment.reason.endswith("no client had written 7")
+
+
+@pytest.mark.parametrize(("start", "verdict"), [(0, "valid"), (6, "violated")])
+def test_initial_value_has_the_position_that_the_store_reports(start, verdict):
+    history = [
+        did("read", 0, start, start + 1, position=(3,)),
+        did("write", 1, 4, 5, position=(4,)),
+    ]
+    assert judge(history, Model.SERIALIZABLE, initial=0).verdict == verdict

@@ -62,3 +62,14 @@ def test_none_of_many_has_its_bound():
     assert greatest_share(0, 300) == pytest.approx(1 - 0.05 ** (1 / 300))
     assert greatest_share(0, 300) == pytest.approx(3 / 300, rel=0.01)
     assert greatest_share(300, 300) == 1
+
+
+@pytest.mark.parametrize("first_end", [1, 3])
+def test_append_is_lost_if_the_final_value_lacks_it(first_end):
+    """A later append does not overwrite it, but a write may."""
+    first, second = did("append", "a", 0, first_end, process=1), did("append", "b", 2, 3)
+    whole, partial = (did("read", text, 8, 9, is_final=True) for text in ("ab", "b"))
+    assert find_endings([first, second, whole])[:2] == (2, [])
+    assert find_endings([first, second, partial])[:2] == (2, [first])
+    reset = did("delete", None, 0, 0, process=2, outcome="unknown")
+    assert not find_endings([first, second, reset, partial]).lost

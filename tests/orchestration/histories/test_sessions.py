@@ -72,3 +72,11 @@ def test_deleted_value_may_be_seen_or_not():
     ]
     assert check_sessions(history).verdict is Verdict.VALID
     assert check_sessions([*history, did("read", 1, 11, 12)]).own_writes_missed == 1
+
+
+@pytest.mark.parametrize("write_end", [5, 6])
+def test_order_of_lines_does_not_order_a_session(write_end):
+    """On a coarse clock, a read and the next write of a client can start at the same time."""
+    write, read = did("write", 1, 5, write_end), did("read", None, 5, 5)
+    assert check_sessions([write, read]).verdict is Verdict.VALID
+    assert check_sessions([did("read", None, 5, 6), did("write", 1, 5, 5)]).own_writes_missed == 1

@@ -13,12 +13,15 @@ import pytest
 PROGRAM = Path(__file__).parent / "programs" / "client_program.py"
 
 
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="imitates another system on Linux")
+IMITATED = (
+    pytest.mark.skipif(sys.platform != "linux", reason="imitates another system on Linux"),
+    pytest.mark.extended,
+)
 
 
 @pytest.fixture(
     scope="module",
-    params=["here", *(pytest.param(system, marks=on_linux) for system in ("windows", "macos"))],
+    params=["here", *(pytest.param(system, marks=IMITATED) for system in ("windows", "macos"))],
 )
 def cases(request):
     """All cases, run once in a process of their own."""
@@ -139,6 +142,6 @@ def test_address_without_a_socket_is_skipped(cases):
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows accepts sockets with any number")
-@pytest.mark.parametrize("cases", ["here", pytest.param("macos", marks=on_linux)], indirect=True)
+@pytest.mark.parametrize("cases", ["here", pytest.param("macos", marks=IMITATED)], indirect=True)
 def test_more_than_a_thousand_files_can_be_open(cases):
     assert cases["many_files"] == [3, [2, 7]]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -208,6 +209,22 @@ class Pool(PooledDriver):
         return object()
 
 
+def test_logins_in_progress_count_as_connections():
+    """After a stall, many requests need a connection before any login has finished."""
+
+    class Burst(Pool):
+        def _connect(self):
+            if 0 < next(logins) < 10 and not self._is_full():
+                self._take()
+            return super()._connect()
+
+    logins = itertools.count()
+    pool = Burst("somewhere")
+    pool._take()
+    pool._take()
+    assert len(pool._open) == 5
+
+
 def test_half_of_a_servers_connections_are_left_to_others():
     """A request waits if none is left, and a lost connection makes room for another."""
     pool = Pool("somewhere")
@@ -221,3 +238,17 @@ def test_half_of_a_servers_connections_are_left_to_others():
         pool._drop(taken[1])
         assert waiting.result(5) not in taken
     assert len(pool._open) == 5
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_target_with_a_password_is_refused_without_repeating_it(scheme):
+    with pytest.raises(ValueError, match="contains a password") as caught:
+        KvProtocol(f"{scheme}://app:hunter2@127.0.0.1:8000")
+    assert "hunter2" not in str(caught.value)
+
+
+def test_a_mongodb_server_outside_a_replica_set_has_no_followers(monkeypatch):
+    """A standalone server and mongos do not say who they are."""
+    driver: Any = client_of("mongodb")("mongodb://127.0.0.1:9")
+    monkeypatch.setattr(driver, "_command", {"hello": {"isWritablePrimary": True}}.get)
+    assert driver.followers() == []

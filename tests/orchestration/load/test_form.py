@@ -114,3 +114,18 @@ def test_two_addresses_are_one_server_if_host_and_port_are(
 ):
     """The other parts of the URL do not matter."""
     assert (origin_of(url) == origin_of(other)) is is_same
+
+
+@pytest.mark.parametrize(
+    ("url", "other"),
+    [
+        ("postgresql://ann@db:5432/shop", "postgresql://ann@db:5432/shop?host=other"),
+        ("postgresql://ann@db:5432/shop", "postgresql://ann@db:5432/shop#?port=5433"),
+        ("postgresql://ann@db:5432/shop", "postgresql://ann@other,x@db:5432/shop"),
+        ("postgresql://a:5432,b:5432/shop", "postgresql://a:5432,other:5432/shop"),
+        ("host=db dbname=shop", "host=other dbname=shop"),
+    ],
+)
+def test_a_database_address_can_name_its_server_in_other_places(url, other):
+    """Without an origin, the store of the start would not get the token either."""
+    assert origin_of(url) not in {None, origin_of(other)}

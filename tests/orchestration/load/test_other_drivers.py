@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from typing import Any
 
 import pytest
@@ -164,3 +166,17 @@ def test_a_target_of_etcd_is_an_address():
     """Without TLS, which this client does not speak."""
     with pytest.raises(ValueError, match="Use the form"):
         etcd.EtcdProtocol("https://host")
+
+
+def test_etcd_is_asked_below_the_path_of_its_url():
+    assert etcd.EtcdProtocol("http://127.0.0.1:9/a").request(Read("k")).startswith(b"POST /a/v3/")
+
+
+def test_processes_in_the_same_state_have_different_nats_inboxes():
+    """Forked workers also have the same addresses in memory, and would get each other's replies."""
+    program = (
+        "from orchestration.load.drivers import nats; nats.id = lambda _: 1;"
+        "print(nats.NatsConnection().send(nats.Read('k')))"
+    )
+    first, second = (subprocess.check_output([sys.executable, "-c", program]) for _ in range(2))
+    assert first != second

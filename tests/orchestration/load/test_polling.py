@@ -26,6 +26,10 @@ def test_requests_beyond_the_pool_wait_in_order_and_need_no_worker(results):
     }
 
 
+def test_worker_that_waits_for_a_connection_is_not_overtaken(results):
+    assert not results["overtakes"]
+
+
 def test_request_ends_only_with_its_whole_response(results):
     assert results["parts"]["outcomes"] == ["leader in parts"]
 

@@ -87,6 +87,14 @@ def test_folder_runs_the_scenario_that_is_named(leader_url, tmp_path):
     assert {name: operation.ok for name, operation in result.operations.items()} == {"write": 50}
 
 
+def test_ordinary_locustfile_runs_in_plain_locust(leader_url, tmp_path):
+    """Locust exits with 1 if a request has failed."""
+    file = str(LOCUSTFILES / "http_user.py")
+    done = locust("-f", file, "--headless", "--host", leader_url, "-t", "3s", folder=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert "PUT" in done.stderr + done.stdout
+
+
 def test_seed_workload_alone_needs_no_options(leader_url, tmp_path):
     """Its numbers come from the environment."""
     variables = {"TOTAL_WRITES": "30", "WRITE_CONCURRENCY": "3", "KEY_COUNT": "2"}

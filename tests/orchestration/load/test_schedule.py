@@ -68,14 +68,12 @@ def test_arrivals_drawn_twice_are_equal(plan):
     assert list(arrival_offsets_ns(plan, Share())) == list(arrival_offsets_ns(plan, Share()))
 
 
-@settings(deadline=None)
-@given(st.floats(min_value=0.5, max_value=50_000), st.integers(min_value=0, max_value=10_000_000))
-def test_constant_arrivals_never_drift(rate_per_s, index):
-    """The n-th arrival is due n / rate after the start, to a nanosecond, however large n is."""
-    plan = LoadPlan(rate_per_s=rate_per_s)
-    start = min(index, 2_000)
-    offset_ns = next(itertools.islice(arrival_offsets_ns(plan, Share()), start, None))
-    assert offset_ns == pytest.approx(start * NS_PER_S / rate_per_s, abs=1)
+@pytest.mark.parametrize("rate_per_s", [0.7, 260, 49_999.9])
+def test_constant_arrivals_do_not_drift(rate_per_s):
+    """A sum of so many intervals would be off by more than a nanosecond."""
+    plan, index = LoadPlan(rate_per_s=rate_per_s), 300_000
+    offset_ns = next(itertools.islice(arrival_offsets_ns(plan, Share()), index, None))
+    assert offset_ns == pytest.approx(index * NS_PER_S / rate_per_s, abs=1)
 
 
 def test_poisson_gaps_have_the_rate_and_an_exponentials_spread():

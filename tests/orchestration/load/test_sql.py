@@ -7,7 +7,7 @@ import re
 import subprocess
 import sys
 import textwrap
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -18,6 +18,7 @@ from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import UsageError
 from orchestration.load.contract.mysql.url import database_of, with_database
 from orchestration.load.contract.results import read_trial
+from orchestration.load.drivers.base import client_of
 from orchestration.load.drivers.postgres_sql import number_placeholders
 from orchestration.load.drivers.sql import session_opener
 from orchestration.system.network import free_ports
@@ -46,6 +47,9 @@ class Database:
 
     def query(self, sql):
         return self.cluster._ask(self.cluster.leader_url, sql)
+
+    def driver(self, url):
+        return closing(client_of("postgres" if self.name == "postgres" else "mariadb")(url, SECRET))
 
     def table(self, name):
         return name if self.name == "postgres" else f"quorumeter.{name}"
@@ -209,6 +213,31 @@ def test_a_commit_that_no_standby_acknowledges_is_not_a_success(database):
 
     assert outcomes_of(result) == {"checkout": (0, {"under_acknowledged": 1})}
     assert database.items() == ["tea"]
+
+
+@POSTGRES
+@pytest.mark.parametrize("level", ["notice", "error"])
+def test_a_commit_whose_wait_someone_else_cancels_is_not_a_success(database, level):
+    """The only sign is a warning, which client_min_messages can suppress."""
+    path = database.locustfile("""
+        class Shop(SqlUser):
+            @task
+            def checkout(self):
+                with self.transaction("checkout") as db:
+                    db.execute("INSERT INTO orders (item) VALUES ('tea')")
+    """)
+    database.url += f"?options=-cclient_min_messages%3D{level}"
+    cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    database.cluster.apply_quorum("ANY 1 (absent)")
+    try:
+        with database.locust(path, "--total-requests=1"):
+            wait_until(lambda: database.query(cancel) or database.items(), "no commit waits")
+    finally:
+        database.cluster.set_quorum(0)
+
+    assert outcomes_of(read_trial(database.folder, 1)) == {
+        "checkout": (0, {"under_acknowledged": 1})
+    }
 
 
 @POSTGRES
@@ -390,3 +419,60 @@ def test_transactions_count_only_if_they_begin_in_the_window(database):
     assert result.open_at_end <= result.offered == result.operations["early"].ok
     assert "key-value store" not in database.log
     assert re.search(r"SQL +early ", database.log)
+
+
+def assert_that_half_of_ten_connections_are_used(database, url):
+    with closing(session_opener(database.name, url, SECRET)()) as session:
+        assert session.free_connections() == 9
+        with database.driver(url) as driver:
+            driver.prepare(None)
+            assert driver.connection_limit() == 5
+
+
+@POSTGRES
+@pytest.mark.parametrize("kind", ["role", "database"])
+def test_the_connection_limit_of_a_role_or_database_is_shared(database, kind):
+    name = f"limited_{kind}"
+    database.run_script(f"""
+        CREATE ROLE {name} LOGIN PASSWORD '{SECRET}';
+        CREATE DATABASE {name};
+        ALTER {kind} {name} CONNECTION LIMIT 10;
+    """)
+    url = f"{database.url}?user={name}&dbname={name}"
+    assert_that_half_of_ten_connections_are_used(database, url)
+
+
+@pytest.mark.parametrize("database", ["mariadb", "mysql"], indirect=True)
+def test_the_connection_limit_of_an_account_is_shared(database):
+    database.run_script(f"""
+        CREATE USER limited IDENTIFIED BY '{SECRET}' WITH MAX_USER_CONNECTIONS 10;
+        GRANT ALL ON *.* TO limited;
+    """)
+    url = re.sub("//[^@]*@", "//limited@", database.url)
+    assert_that_half_of_ten_connections_are_used(database, url)
+
+
+@POSTGRES
+def test_text_is_decoded_in_a_database_without_an_encoding(database):
+    database.run_script("CREATE DATABASE raw ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0;")
+    url = f"{database.url}?dbname=raw"
+
+    assert database.cluster._ask(url, "SELECT 'tea'") == [("tea",)]
+    with closing(session_opener("postgres", url, SECRET)()) as session:
+        assert session.execute("SELECT 'thé'", None) == [("thé",)]
+
+
+@pytest.mark.parametrize("database", ["mariadb"], indirect=True)
+def test_a_replica_with_a_named_source_is_refused(database):
+    """MariaDB's SHOW REPLICA STATUS omits the sources that have a name."""
+    port = free_ports(1)[0]
+    database.query(f"CHANGE MASTER 'shop' TO master_host = '127.0.0.1', master_port = {port}")
+    database.query("START SLAVE 'shop' SQL_THREAD")
+    try:
+        with database.driver(database.url) as driver, pytest.raises(ValueError, match="a replica"):
+            driver.prepare(None)
+        with closing(session_opener("mariadb", database.url, SECRET)()) as session:
+            assert session.is_replica()
+    finally:
+        database.query("STOP SLAVE 'shop'")
+        database.query("RESET SLAVE 'shop' ALL")

@@ -67,3 +67,21 @@ def test_an_exception_in_a_scenario_stops_the_load(cases):
 def test_a_function_may_wait_for_each_answer(cases):
     """This is the behavior of version 0.1."""
     assert cases["copied_by_calls"] == ["ok", "ok", "value"]
+
+
+def test_keys_that_a_load_has_written_are_not_taken_for_all_records(cases):
+    """Random writes can hit the first and the last key, and miss others."""
+    assert cases["loads_after_a_load"] == [True, False]
+
+
+def test_a_new_rate_does_not_restart_the_count_of_requests(cases):
+    assert cases["offered_after_a_new_rate"] == 5
+
+
+def test_a_closed_loop_user_adds_nothing_to_an_open_loop(cases):
+    """`locust -f locustfiles` starts both kinds, and two loops cannot share a client."""
+    assert cases["offered_with_a_closed_user"] == 5
+
+
+def test_writes_keep_their_quorum_after_a_failover(cases):
+    assert cases["wait_after_a_failover"] == ["WAIT", "1"]

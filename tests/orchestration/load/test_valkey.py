@@ -131,6 +131,12 @@ def test_the_password_comes_first_and_once():
     assert connection.receive(b"+OK\r\n$1\r\n1\r\n$1\r\n2\r\n") == ["1", "2"]
 
 
+def test_write_quorum_can_be_set_without_a_request():
+    protocol = ValkeyProtocol(URL)
+    protocol.set_write_quorum(2)
+    assert b"WAIT\r\n$1\r\n2\r\n" in protocol.connection().send(Write("a", "1"))
+
+
 def test_synced_files_are_waited_for_where_the_url_says_so():
     """The answer is whether the primary's is synced, and how many replicas' are: both count."""
     protocol = ValkeyProtocol(f"{URL}/15?wait=aof")
@@ -157,12 +163,24 @@ def test_the_target_must_be_a_primary_with_enough_replicas():
     assert protocol.write_quorum == 1
 
 
+def test_reader_of_the_replication_stream_does_not_count_toward_k():
+    protocol = ValkeyProtocol(URL)
+    role = PRIMARY.replace(b"$4\r\n7002", b"$1\r\n0")
+    with pytest.raises(ValueError, match=r"quorum 2 exceeds the number of replicas .*\(1\)"):
+        protocol.prepare(answering(role, protocol), 2)
+
+
 def test_database_that_does_not_exist_is_refused_before_anything_is_written():
     """Else all would go to database 0, which may be another application's."""
     protocol = ValkeyProtocol(f"{URL}/99")
     with pytest.raises(DriverError) as refused:
         protocol.prepare(raising(answering(b"-ERR DB index is out of range\r\n", protocol)), 0)
     assert "out of range" in refused.value.detail
+
+
+def test_database_may_be_a_parameter_as_in_redis_py():
+    sent = ValkeyProtocol(f"{URL}?db=3").connection().send(Write("a", "1"))
+    assert sent.startswith(b"*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n")
 
 
 def raising(ask):
@@ -175,6 +193,10 @@ def raising(ask):
         return outcome
 
     return carried_out
+
+
+def test_reader_of_the_replication_stream_is_no_replica():
+    assert ValkeyProtocol(URL).followers(lambda _: [b"master", 9, [[b"::1", b"0", b"9"]]]) == []
 
 
 def test_replicas_are_listed_as_valid_target_urls():

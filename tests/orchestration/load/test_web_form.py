@@ -164,6 +164,16 @@ def test_failures_say_whether_a_write_may_be_there(tmp_path, store):
         wait_for(lambda: failures(url) == {unknown, "not_leader: had no effect"})
 
 
+def test_form_warns_of_changes_that_a_running_load_ignores(tmp_path, store):
+    with web_ui(tmp_path, store) as url:
+        assert start(url, duration="0", write_quorum="0").json()["success"]
+        wait_for(lambda: store.hears("/kv/"))
+        start(url, duration="0", write_quorum="1", rate="30", record_count="5")
+    log = (tmp_path / "locust.log").read_text(encoding="utf-8")
+    assert log.count("The running load keeps") == 1
+    assert "keeps its --record-count and --write-quorum " in log
+
+
 def test_form_begins_with_the_main_options(untouched):
     """Options that this scenario does not use are hidden, but still accepted."""
     url, store = untouched

@@ -20,7 +20,7 @@ from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import read_process
 from orchestration.system.network import HOST, free_ports
-from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
+from orchestration.trials.locust import LocustRun, LostWorkerError, UnfitWorkerError, run_locust
 from orchestration.trials.workers import Workers
 
 pytestmark = pytest.mark.extended  # each test starts Locust
@@ -78,7 +78,7 @@ def test_a_worker_that_is_killed_is_named_and_replaced(leader_url, tmp_path, thr
             killed.append(victim.pid)
             victim.kill()
 
-    with pytest.raises(LoadgenError) as caught:
+    with pytest.raises(LostWorkerError) as caught:
         run_locust(trial_of(leader_url, tmp_path / "first", three, 3), on_progress=kill_one)
     assert f"(process {killed[0]}) was lost" in caught.value.reason
     result = run_locust(trial_of(leader_url, tmp_path / "second", three, 3))
@@ -125,7 +125,7 @@ def address():
 def test_remote_workers_send_the_load_until_the_sweep_ends(leader_url, tmp_path, address):
     """They may start before the sweep, and they exit with it."""
     others = [Elsewhere(tmp_path / name, address) for name in ("one", "two")]
-    assert "Waiting for a sweep to start" in others[0].first_line()
+    assert "Waiting for a run to start" in others[0].first_line()
     messages: list[str] = []
     with Workers(WorkerOptions(2, address), tmp_path, say=messages.append) as workers:
         result = run_locust(trial_of(leader_url, tmp_path / "trial", workers, 2))
@@ -151,7 +151,7 @@ def test_a_worker_waits_for_the_name_of_the_sweep_too(address, monkeypatch, caps
     with socket.create_server(address):
         worker._connect(address._replace(host="sweep.example")).close()
     stderr = capsys.readouterr().err
-    assert stderr.count("Waiting for a sweep to start at sweep.example") == 1
+    assert stderr.count("Waiting for a run to start at sweep.example") == 1
     assert "Name or service not known" in stderr
 
 
@@ -165,7 +165,7 @@ def test_a_worker_that_cannot_start_says_why(leader_url, tmp_path, three):
         engine="own.client",
         environment={"PYTHONPATH": paths},
     )
-    with pytest.raises(LoadgenError, match=r"The worker on .* did not start: .*own\.client"):
+    with pytest.raises(UnfitWorkerError, match=r"The worker on .* did not start: .*own\.client"):
         run_locust(trial)
 
 
@@ -183,9 +183,18 @@ def test_a_worker_of_another_version_is_refused(tmp_path, address):
         assert not workers._joined
         code, words = other.end()
     assert re.search(
-        r"runs quorumeter \S+, but the sweep runs 9\.9\. Install the same", messages[0]
+        r"runs quorumeter \S+, but the controller runs 9\.9\. Install the same", messages[0]
     )
     assert (code, messages[0] in words) == (64, True), words
+
+
+def test_a_worker_at_the_port_of_another_program_claims_no_run(tmp_path):
+    with socket.create_server((HOST, 0)) as database:
+        other = Elsewhere(tmp_path / "other", Address(*database.getsockname()))
+        database.accept()[0].close()
+        _, words = other.end()
+    assert "run at" not in words
+    assert "--master-bind" in words
 
 
 def test_a_waiting_worker_exits_on_ctrl_c(tmp_path, address):

@@ -12,7 +12,7 @@ from orchestration.commands.saturate.results import SearchRun, summarise
 from orchestration.config.goal import Goal, make_goal
 from orchestration.config.request import to_scenario
 from orchestration.runner.progress import Progress
-from orchestration.runs.records import read_run
+from orchestration.runs.records import TrialRow, read_run
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
 
@@ -88,7 +88,7 @@ class Simulated:
         self._stores = stores
         self.rows: list[dict[str, Any]] = []
 
-    def measure(self, trial: PlannedTrial) -> dict[str, Any]:
+    def measure(self, trial: PlannedTrial) -> TrialRow:
         """The row of a trial."""
         assert trial.rate_per_s is not None
         changes = self._stores[trial.k](trial.rate_per_s, trial.block)
@@ -98,7 +98,7 @@ class Simulated:
         row["followers"] = max(self.scenario.cluster.followers, *self._stores)
         row["duration_s"] = trial.duration_s or self.scenario.duration_s
         self.rows.append(row)
-        return row
+        return msgspec.convert(row, TrialRow)
 
     def check_leader(self) -> None:
         """The simulated leader never fails."""

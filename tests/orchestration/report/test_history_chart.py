@@ -1,5 +1,6 @@
 """The picture of a history: a bar for each operation, in the order of what happened."""
 
+import pytest
 from hypothesis import given, settings
 from matplotlib.colors import same_color
 
@@ -30,6 +31,15 @@ def test_each_event_is_one_step_from_the_next():
     bars = [(bar.get_x(), bar.get_width()) for bar in axes.patches]
     assert bars == [(0, 3), (1, 1), (4, 1), (6, 1)]
     assert {"0.0", "4.0", "5.0", "900.0", "1,000.0"} <= {*texts.split("\n")}
+
+
+@pytest.mark.parametrize("origin_ns", [1_700_000_000 * 10**9, 2**64])
+def test_large_times_are_drawn_like_small_ones(origin_ns):
+    """A float cannot tell apart the nanoseconds since 1970."""
+    write = did("write", "a", origin_ns, origin_ns + 10, key="x", process=1)
+    read = did("read", "b", origin_ns + 20, origin_ns + 30, key="x", process=2)
+    axes, _ = drawn([write, read], [])
+    assert [(bar.get_x(), bar.get_width()) for bar in axes.patches] == [(0, 1), (2, 1)]
 
 
 def test_contradicting_operations_stand_out():

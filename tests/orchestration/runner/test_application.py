@@ -161,6 +161,16 @@ raise SystemExit(3)
     assert KEPT_BYTES / 2 < Path("app.log").stat().st_size <= KEPT_BYTES
 
 
+def test_passwords_in_urls_are_masked_whatever_their_characters(options):
+    logins = ["app:hun,ter", "app:hun'ter", "app:hun/ter", "app@server:hunter"]
+    harmless = "http://shop:80/@ann http://shop:80,ann@shop http://[::1]:80/@ann"
+    text = " ".join([*(f"amqp://{login}@queue" for login in logins), harmless])
+    with pytest.raises(ApplicationError), start(f"raise SystemExit({text!r})", options):
+        pass
+    masked = "amqp://app:***@queue " * 3 + "amqp://app@server:***@queue"
+    assert f"{masked} {harmless}" in Path("app.log").read_text("utf-8")
+
+
 def test_an_application_that_never_listens_is_an_error(options):
     sleeper = start("import time; time.sleep(3600)", options, timeout_s=0.5)
     with pytest.raises(ApplicationError, match=r"within 0\.5 s: nothing listens"), sleeper:

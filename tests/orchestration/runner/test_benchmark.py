@@ -254,7 +254,7 @@ def test_records_that_a_container_cannot_hold_are_refused(tmp_path, monkeypatch)
         benchmark.check_machine(to_scenario(request, fresh_seed=1))
 
 
-@pytest.mark.parametrize(("duration_s", "told"), [(4.0, ""), (5_000.0, "take about 43.1 h")])
+@pytest.mark.parametrize(("duration_s", "told"), [(4.0, ""), (5_000.0, "take about 41.7 h")])
 def test_a_sweep_of_hours_says_so_when_it_starts(tmp_path, capsys, duration_s, told):
     """Who copied 5000 from a tool that counts in ms would notice it on the next day."""
     start(sweep_request(out=tmp_path, duration_s=duration_s), fresh_seed=1)

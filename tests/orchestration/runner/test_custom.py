@@ -391,3 +391,22 @@ def test_follower_that_does_not_reach_the_leaders_position_is_not_a_match():
 
     parity = compare_positions(Lagging(), timeout_s=0.0)
     assert [replica.status for replica in parity.replicas] == ["match", "error", "error"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "names", "options", "is_warned"),
+    [
+        ("key-value", "AB", {"rate_per_s": 5.0}, True),
+        ("key-value", "AB", {}, True),
+        ("key-value", "AB", {"users": 2}, False),
+        ("key-value", "A", {"rate_per_s": 5.0}, False),
+        ("sql", "AB", {"rate_per_s": 5.0, "engine": "postgres"}, False),
+    ],
+)
+def test_user_classes_that_a_rate_leaves_out_are_warned_about(
+    resolve, monkeypatch, capsys, kind, names, options, is_warned
+):
+    found = Locustfile(kind, classes=tuple(UserClass(name, 1, "") for name in names))
+    monkeypatch.setattr(custom, "inspect_locustfile", lambda *_, **__: found)
+    resolve("kv.py", **options)
+    assert ("only one of the classes A and B" in capsys.readouterr().err) is is_warned

@@ -4,6 +4,7 @@ import io
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 from rich.console import Console
 
 from orchestration.config.scenario import BURN_IN, PlannedTrial
@@ -11,17 +12,19 @@ from orchestration.engines.interface.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runner.progress import LiveProgress, Progress, announcement, make_progress
+from orchestration.runs.records import TrialLatency, TrialRow
 from orchestration.system.terminal import _TolerantStream
 
 CELL = PlannedTrial(block=0, k=3, seed=1)
-ROW = {
-    "response_ms": {"p50": 50.0, "p99": 99.0},
-    "achieved_rate": 99.75,
-    "errors": {"outcome_unknown": 1},
-    "parity": {"status": "match"},
-    "stamp": "ok",
-    "reason": "",
-}
+ROW = TrialRow(
+    scenario="writes",
+    k=3,
+    block=0,
+    followers=5,
+    response_ms=TrialLatency(p50=50.0, p99=99.0),
+    achieved_rate=99.75,
+    errors={"outcome_unknown": 1},
+)
 SECOND = TimelineRow(2.0, 100, 99, 98, 1, 0, 5, 50.0, 99.0, 100.0)
 POSITIONS = Positions(9, (FollowerPosition("follower1", 7), FollowerPosition("follower2", None)))
 
@@ -61,7 +64,9 @@ def test_lines_have_one_for_each_trial():
 def test_a_trial_that_is_not_ok_says_why():
     """The status and its reason end the line."""
     out, text = console()
-    Progress(out).trial_ended(CELL, ROW | {"stamp": "invalid", "reason": "no request succeeded"})
+    Progress(out).trial_ended(
+        CELL, structs.replace(ROW, status="invalid", reason="no request succeeded")
+    )
     assert text.getvalue().endswith("invalid: no request succeeded\n")
 
 
@@ -70,7 +75,7 @@ def test_a_long_line_breaks_between_words_on_a_terminal_alone(*, is_terminal):
     """A log keeps one line for each trial."""
     out, text = console(is_terminal=is_terminal)
     reason = "nodes and load generator waited for a core for 24% of the mean service time"
-    Progress(out).trial_ended(CELL, ROW | {"stamp": "machine-bound", "reason": reason})
+    Progress(out).trial_ended(CELL, structs.replace(ROW, status="machine-bound", reason=reason))
     lines = text.getvalue().splitlines()
     assert (len(lines) > 1) is is_terminal
     assert " ".join(" ".join(lines).split()).endswith(f"machine-bound: {reason}")
@@ -81,7 +86,7 @@ def test_a_trial_that_does_not_count_says_so():
     out, text = console()
     progress = Progress(out)
     progress.trial_set_aside(replace(CELL, attempt=BURN_IN), ROW)
-    progress.trial_set_aside(CELL, ROW | {"stamp": "generator-bound", "reason": "late"})
+    progress.trial_set_aside(CELL, structs.replace(ROW, status="generator-bound", reason="late"))
     burn_in, again = text.getvalue().splitlines()
     assert burn_in.startswith("[not counted] burn-in k=3  99.8/s")
     assert again.startswith("[will be repeated] block 1 k=3")

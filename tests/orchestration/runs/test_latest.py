@@ -171,3 +171,15 @@ def test_what_a_killed_run_left_is_not_in_the_way(tmp_path, monkeypatch):
         assert "killed" in point_latest(tmp_path, first)
     assert point_latest(tmp_path, second) == ""
     assert (tmp_path / "latest").resolve() == second.resolve()
+
+
+@pytest.mark.usefixtures("links_allowed")
+def test_latest_moves_if_the_folder_of_the_scenario_is_a_link(tmp_path):
+    """Its runs may be on a larger disk."""
+    root, elsewhere = tmp_path / "r", tmp_path / "elsewhere"
+    root.mkdir()
+    elsewhere.mkdir()
+    make_link(root / "writes", elsewhere)
+    for run in make_runs(root, "one", "two"):
+        assert point_latest(root, run) == ""
+    assert (root / "latest" / "manifest.json").read_text("utf-8") == "two"

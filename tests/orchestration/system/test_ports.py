@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestration.runner.application import check_host_is_free
 from orchestration.system import network
 
 OUTGOING = Path("/proc/sys/net/ipv4/ip_local_port_range")
@@ -35,3 +36,11 @@ def test_port_exhaustion_is_reported(monkeypatch):
     ):
         network.free_ports(1)
     assert refusal.value.errno == errno.EADDRINUSE
+
+
+def test_port_of_the_application_is_never_chosen(monkeypatch):
+    ports = network.free_ports(2)
+    monkeypatch.setattr(network, "PORTS", ports)
+    monkeypatch.setattr(network, "_reserved", set())
+    check_host_is_free(f"http://{network.HOST}:{ports[0]}")
+    assert {network.free_ports(1)[0] for _ in range(30)} == {ports[1]}

@@ -1,6 +1,7 @@
 """What stdout and stderr are made to take."""
 
 import io
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -33,3 +34,12 @@ def test_a_pipe_on_windows_gets_what_its_reader_expects(page, utf8_mode, written
     pipe.write("± —")
     pipe.flush()
     assert pipe.buffer.getvalue() == written
+
+
+def test_json_with_control_characters_stays_json(capsys):
+    """JSON has no escape such as the console's ``\\x7f``."""
+    value = {"key": "it\x92s \\\x7f \u202e"}
+    terminal.print_json(json.dumps(value, ensure_ascii=False))
+    printed = capsys.readouterr().out
+    assert json.loads(printed) == value
+    assert printed.isprintable()

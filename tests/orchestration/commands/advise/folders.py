@@ -8,7 +8,7 @@ import numpy as np
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from tests.orchestration.commands.advise.local_runs import write_losses
-from tests.orchestration.commands.drill.scripted import Incident, Simulation
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, ns
 from tests.orchestration.report import simulated, simulated_custom
 
 URL = "postgresql://app@db.example/shop"
@@ -62,11 +62,30 @@ class Reports:
         return name
 
     def drill(
-        self, k, down_s=21, lost_s=0, *, is_final=True, trigger="", successor="new", **revealed
+        self,
+        k,
+        down_s=21,
+        lost_s=0,
+        *,
+        is_final=True,
+        trigger="",
+        successor="new",
+        hang_s=0,
+        **revealed,
     ):
         name = self._name("drill")
-        incident = Incident(phases=(("refused", down_s),), lost_s=lost_s, successor=successor)
-        Simulation([incident] if down_s else []).save(
+        incident = Incident(
+            phases=(("refused", down_s),), lost_s=lost_s, successor=successor, steady_s=3 + hang_s
+        )
+        simulation = Simulation([incident] if down_s else [])
+        if hang_s:
+            (truth,) = simulation.truths
+            end_ns = truth.start_ns + ns(hang_s)
+            simulation._add(
+                truth.start_ns, "failed", truth.old_server, symptom="refused", end_ns=end_ns
+            )
+            simulation.writes.sort()
+        simulation.save(
             self.root / name,
             run=name,
             revealed=OURS | {"quorum": k} | revealed,

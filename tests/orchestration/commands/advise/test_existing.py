@@ -21,13 +21,13 @@ from orchestration.config.links import parse_links
 from orchestration.engines.interface.identity import Relation
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.runs.records import read_run
-from tests.orchestration.commands.advise.folders import URL, Reports
+from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
 from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.local_runs import KNOWN, run_with_losses, write_losses
 from tests.orchestration.commands.chaos.simulated import changed_plan
 from tests.orchestration.commands.drill.scripted import add_application
 from tests.orchestration.engines.runbooks.memos import Memo, memo_of
-from tests.orchestration.report import simulated, simulated_custom
+from tests.orchestration.report import simulated, simulated_custom, simulated_search
 
 
 class Answer(NamedTuple):
@@ -66,6 +66,22 @@ def answer(tmp_path, capsys, monkeypatch):
 def numbers(text):
     """All but the values of k."""
     return [float(number) for number in re.findall(r"(?<!k=)\d+(?:\.\d+)?", text)]
+
+
+def test_connections_that_hung_count_against_every_k_alike(reports, answer):
+    reports.sweep()
+    first = reports.root / reports.drill(0, 23, hang_s=57)
+    reports.drill(1, 23, hang_s=30)
+    _, advice, memo, _ = answer("--require", "downtime<35s")
+    assert [option["answers"][0] for option in advice["options"][:2]] == ["unknown", "unknown"]
+    assert max(numbers(memo.results["Downtime"])) < 24
+    assert re.search(r"up to 57\.\d s.*not depend on k.*tcp_user", memo.results["Connections"])
+    manifest = json.loads((first / "manifest.json").read_text())
+    manifest["plan"]["url"] += "?application_name=old"
+    (first / "manifest.json").write_text(json.dumps(manifest))
+    _, advice, memo, _ = answer("--require", "downtime<35s")
+    assert [option["answers"][0] for option in advice["options"][:2]] == ["met", "met"]
+    assert "at the earlier address" in memo.results["Connections"]
 
 
 def test_memo_has_the_figures_of_the_sweep_and_the_drills(reports, answer):
@@ -412,3 +428,39 @@ def test_valkey_at_a_redis_address_is_one_cluster(reports, answer):
         manifest.write_text(text.replace('"postgres"', f'"{engine}"'), "utf-8")
     code, advice, _, _ = answer()
     assert (code, advice["runs"], [*advice["existing"]]) == (2, [sweep, drill], ["redis"])
+
+
+def test_named_drill_of_another_size_than_the_local_sweep_gets_a_warning(reports, answer):
+    sweep, drill = reports.sweep(url=""), reports.drill(1, followers=4)
+    warning = f"{drill} may not apply: its cluster size differs from that of {sweep}."
+    assert warning in answer(sweep, drill).advice["warnings"]
+
+
+def test_rate_is_claimed_only_for_an_engine_with_a_search(reports, answer):
+    simulated.write_run(reports.root / "writes" / "01", simulated.sweep([0, 1]))
+    search_goal = simulated_search.goal([1])
+    rows = simulated_search.rows(search_goal, {1: simulated_search.queue(1_000)})
+    simulated_search.write_run(reports.root / "saturate" / "02", search_goal, rows)
+    reports.sweep(url="")
+    _, advice, memo, _ = answer("--writes-per-s", "300")
+    assert advice["chosen"] == {"kv": 1, "postgres": 1}
+    assert memo.answer.count("sustains 300 writes/s") == 1
+
+
+def test_throughput_of_a_local_cluster_gets_a_warning(reports, answer):
+    reports.estimate()
+    search_goal = simulated_search.goal([1])
+    rows = simulated_search.rows(search_goal, {1: simulated_search.queue(1_000)})
+    rows = [row | {"ack": "fsync", "followers": 2} for row in rows]
+    simulated_search.write_run(reports.root / "saturate" / "11", search_goal, rows, **POSTGRES)
+    _, advice, memo, _ = answer("--writes-per-s", "300")
+    assert "sustains 300 writes/s" in memo.answer
+    assert "The throughput was measured on a local cluster, not on yours." in advice["warnings"]
+
+
+def test_latency_limit_on_an_estimate_names_a_sweep_that_would_be_used(reports, answer):
+    reports.estimate()
+    synthetic = reports.sweep(simulated_custom.PGBENCH)
+    (why,) = answer("--require", "mean<1s").advice["options"][1]["why"]
+    assert why.endswith("run `quorumeter sweep --attach`, and pass its folder to `advise`")
+    assert answer(synthetic, "--require", "mean<1s").code == 0

@@ -1,5 +1,7 @@
 """What must hold for the advice on any collection of runs."""
 
+import ast
+import inspect
 import math
 import re
 import tempfile
@@ -8,13 +10,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from orchestration.commands.advise.decision import decide
+from orchestration.commands.advise.existing import outcomes_at
 from orchestration.commands.advise.report import document
-from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.requirements import check_requirements, parse
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import select
 from orchestration.commands.advise.stored import Drill, read_drill
@@ -255,7 +259,31 @@ def test_loss_counts_for_the_k_that_a_failover_left_behind():
     assert not advice_on([Story([Outage(1, 21), Outage(0, 21, lost=50)])], "lost=0").chosen
 
 
+def test_lower_k_is_noticed_without_a_reading_between_two_failovers():
+    drill = drill_of(Story([Outage(1, 21), Outage(None, 21)]), "drill/1")
+    drill.summary.outages[0].k_after, drill.summary.outages[1].k_after = None, 0
+    assert [outcome.lowers_k for outcome in outcomes_at(1, [drill])] == [True]
+
+
 def test_loss_after_a_fallback_counts_against_the_configured_k():
     stall = Outage(1, 11, ending="restart")
     advice = advice_on([Story([Outage(1, 21)]), Story([stall, Outage(0, 21, lost=208)])], "lost=0")
     assert [option.answer for option in advice.options] == ["unknown", "missed", "unknown"]
+
+
+@pytest.mark.parametrize("decider", [check_requirements, decide])
+def test_decisions_never_read_the_results_of_a_run(decider):
+    """`advice.json` has those results beside the observations, so no type keeps them apart."""
+    of_option = {
+        "latency",
+        "added_ms",
+        "estimated",
+        "sustained",
+        "outcome",
+        "writes_lost",
+        "drills",
+    }
+    of_engine = {"rehearsed", "skipped_losses", "subject"}
+    tree = ast.parse(inspect.getsource(inspect.getmodule(decider)))
+    read = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
+    assert not read & (of_option | of_engine)

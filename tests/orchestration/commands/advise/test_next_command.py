@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestration.commands.advise.next_command import NextRuns
-from orchestration.commands.advise.report import document
+from orchestration.commands.advise.report import _reasons, document
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.selection import Subject, select
 from orchestration.commands.advise.summary import Conditions
@@ -86,3 +86,16 @@ def test_untested_k_gets_the_faults_of_the_tested_ones(is_usual):
     clause = NextRuns("memory", range(4), subject, request="").for_failovers(1)
     assert "--k 1-3" in clause
     assert ("--faults zone" in clause) is is_usual
+
+
+def test_no_run_is_suggested_for_a_k_that_is_ruled_out():
+    tested = losses(3)
+    tested = msgspec.structs.replace(tested, outcomes=tested.outcomes[:1])
+    slowest = advise([measured()], [], Conditions(**KNOWN)).options[-2:]
+    limit_ms = sum(option.figure("mean").interval.most for option in slowest) / 2
+    requirements = parse(f"mean<{limit_ms:.1f}ms and outage<60s", "--require")
+    advice = advise([measured()], [tested], Conditions(**KNOWN | {"requirements": requirements}))
+    assert [option.answer for option in advice.options[1:]] == ["unknown", "unknown", "missed"]
+    (suggestion,) = (line for line in _reasons(advice) if "quorumeter chaos" in line)
+    assert suggestion.startswith("k=1-2: ")
+    assert "--k 1-2" in suggestion

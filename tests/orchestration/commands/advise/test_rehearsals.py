@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestration.commands.advise import stored
 from orchestration.commands.advise.decision import Status, decide
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.results import advise
@@ -27,24 +28,28 @@ def sweep(request, tmp_path_factory):
     return read_run(reports.root / reports.sweep(url=request.param))
 
 
+def rehearsal_of(number, faults, workload):
+    return RehearsalSummary(
+        run=f"rehearsal/{number}",
+        sentence="",
+        verdict="valid",
+        result=None,
+        status="complete",
+        engine="postgres",
+        followers=2,
+        k=1,
+        app="./shop",
+        workload=workload,
+        users=10,
+        fault_s=5.0,
+        faults=faults,
+    )
+
+
 def advice_on(sweep, *rehearsals, workload=None, require=""):
     """Each rehearsal is a list of faults, and the newest comes first."""
     runs = {
-        Path(str(number)): RehearsalSummary(
-            run=f"rehearsal/{number}",
-            sentence="",
-            verdict="valid",
-            result=None,
-            status="complete",
-            engine="postgres",
-            followers=2,
-            k=1,
-            app="./shop",
-            workload=workload or sweep.manifest.custom,
-            users=10,
-            fault_s=5.0,
-            faults=faults,
-        )
+        Path(str(number)): rehearsal_of(number, faults, workload or sweep.manifest.custom)
         for number, faults in enumerate(rehearsals)
     }
     requirements = parse(require, "--require") if require else ()
@@ -75,6 +80,25 @@ def test_loss_in_a_rehearsal_rules_out_its_k(sweep):
     assert advice_on(sweep, [CRASH], [losing]).options[1].answer == "missed"
 
 
+def test_wrong_writes_of_the_application_are_a_warning(sweep):
+    wrong = FaultResult(fault="crash", outcome="recovered", app_lost=110, app_duplicates=3)
+    assert advice_on(sweep, [wrong]).warnings == [
+        "rehearsal/0 (k=1): The application lost 110 acknowledged writes and stored 3 writes twice."
+    ]
+
+
 def test_rehearsal_of_another_application_changes_nothing(sweep):
     other = CustomWorkload(kind="locust", path="/other.py", digest="0")
     assert advice_on(sweep, [NO_QUORUM], workload=other) == advice_on(sweep)
+
+
+def test_newest_result_counts_in_whichever_order_the_folders_are_named(sweep, monkeypatch):
+    failed = FaultResult(fault="crash", outcome="not-recovered")
+    runs = {
+        Path("newer"): rehearsal_of(2, [failed], sweep.manifest.custom),
+        Path("older"): rehearsal_of(1, [CRASH], sweep.manifest.custom),
+    }
+    monkeypatch.setattr(stored.folder, "run_type_name", lambda _: "rehearsal")
+    monkeypatch.setitem(stored._READERS, "rehearsal", runs.get)
+    (subject,) = select(stored.read_named([*runs]), is_named=True).subjects
+    assert [fault for run in subject.rehearsals for fault in run.faults] == [failed]

@@ -572,3 +572,44 @@ def test_followers_that_lag_when_a_run_is_stopped_are_reached_again(tmp_path, mo
     campaign._partition([Node("follower1", "http://f1", None)])
     campaign.heal()
     assert calls == [("follower1", True), ("follower1", False)]
+
+
+def test_silent_followers_do_not_make_up_for_failovers_that_did_not_count():
+    rounds = [lost_leader(1, in_flight=0), lost_leader(2, fault="silent-follower")]
+    assert conclude(summarise(run_of(rounds)))[0] is ExitCode.UNKNOWN
+
+
+def test_only_faults_that_are_injected_are_named(capsys):
+    """There may be fewer faults than types."""
+    run = run_of([lost_leader()])
+    assert document(run, summarise(run)).results[0].value == "crash"
+    assert run_command(["chaos", "--kills", "1", "--dry-run"]) == 0
+    assert "(crash)" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("option", ["--follower-failures=1", "--lagging=1", "--after-ack"])
+def test_options_of_failovers_are_not_recorded_without_failovers(option, capsys):
+    dry_run = ["chaos", "--faults", "silent-follower", "--k", "1", "--dry-run", "--json"]
+    assert run_command([*dry_run, option]) == 0
+    printed = capsys.readouterr()
+    plan = json.loads(printed.out)["plan"]
+    assert (plan["further"], plan["lagging"], plan["is_aimed"]) == (0, 0, False)
+    assert "no effect" in printed.err
+
+
+def test_after_ack_is_not_suggested_without_failovers():
+    run = run_of([lost_leader(fault="silent-follower", recent=0)])
+    run.manifest.plan = make_plan(
+        chaos_request(quorums="1", faults="silent-follower"), fresh_seed=1
+    )
+    assert "--rate" in summarise(run).advice
+
+
+@pytest.mark.parametrize(
+    ("status", "element"), [("failed", b"<error"), ("interrupted", b"<skipped")]
+)
+def test_junit_has_the_write_quorums_that_were_not_tested(status, element):
+    run = run_of([lost_leader()])
+    run.manifest.plan = make_plan(chaos_request(quorums="1,2"), fresh_seed=1)
+    run.manifest.status = status
+    assert element in files(run, summarise(run))["junit.xml"].partition(b'"k=2 keeps')[2]

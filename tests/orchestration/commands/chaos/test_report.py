@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import nullcontext
 from itertools import combinations
 
 import pytest
@@ -23,6 +24,7 @@ from orchestration.histories.files import write_history
 from orchestration.report.charts import style
 from orchestration.report.document import Curves
 from orchestration.report.media import render_html, render_markdown
+from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
 from tests.orchestration.commands.chaos.simulated import MS, cluster, lost_leader, run_of, table_of
@@ -173,6 +175,7 @@ def test_stale_reads_beside_a_valid_verdict_are_explained():
         ({0, 1}, {}, False),
         ({1}, {}, False),
         (set(), {"replicas": "mismatch"}, False),
+        ({0}, {"replicas": "mismatch"}, False),
     ],
 )
 def test_only_a_loss_without_a_guarantee_is_expected(lost_at, part_at_0, is_expected):
@@ -336,3 +339,39 @@ def test_old_run_with_too_few_followers_is_blocked_unless_k_was_lowered(engine, 
     """Version 0.2.0 did not record it. The built-in store lowers k in a promotion."""
     plan = make_plan(chaos_request(engine=engine, followers=2, quorums="2"), fresh_seed=1)
     assert _completed(lost_leader(k=2, is_blocked=None), plan).is_blocked is is_blocked
+
+
+def test_violation_that_only_a_final_read_shows_can_be_read_back(stored):
+    final = did("read", "a", 4, 5, is_final=True)
+    drawn = results.Contradiction(sentence="old words", witness=[final], operations=[final])
+    results.append(
+        stored / results.PARTS_FILE, cluster(witness=[asdict(final)], contradiction=drawn)
+    )
+    (part,) = results.read(stored).parts
+    assert part.contradiction is not None
+    assert part.contradiction.sentence.endswith('no client had written "a"')
+
+
+@pytest.mark.parametrize(("kept", "parts"), [(10, [0, 2]), (-1, [0, 1, 2])])
+def test_run_can_be_continued_after_a_truncated_record(stored, kept, parts):
+    """A full disk leaves one. If it lacks only its line break, it counts."""
+    path = stored / results.PARTS_FILE
+    results.append(path, cluster(part=0))
+    whole = path.read_bytes()
+    path.write_bytes(whole + whole.replace(b'"part":0', b'"part":1')[:kept])
+    results.append(path, cluster(part=2))
+    assert [part.part for part in results.read(stored).parts] == parts
+
+
+@pytest.mark.parametrize(("logs", "first"), [((), 2), (("k0-1", "k1-2"), 3)])
+def test_resumed_run_keeps_its_histories_if_logs_were_deleted(stored, logs, first, monkeypatch):
+    """A history is named after the number of its cluster."""
+    numbers = []
+    monkeypatch.setattr("orchestration.system.processes.no_child_left", nullcontext)
+    monkeypatch.setattr(command, "_run_on_cluster", lambda run, *_: numbers.append(run.part))
+    results.append(stored / results.PARTS_FILE, cluster(part=1))
+    for name in logs:
+        (stored / "nodes" / name).mkdir(parents=True)
+    run = ActiveRun.load(stored)
+    command.run_plan(run, results.read(stored).manifest.plan, SignalGuard(), is_quiet=True)
+    assert numbers[0] == first

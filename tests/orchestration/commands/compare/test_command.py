@@ -231,6 +231,15 @@ def test_calibration_of_another_machine_is_left_out_or_refused(base, slower, cap
     assert "quorumeter calibrate" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(
+    "changes", [{"schema": [3]}, {"runs": []}, {"runs": ["writes/1"]}], ids=str
+)
+def test_calibration_with_impossible_fields_is_refused(base, slower, tmp_path, capsys, changes):
+    path = store_floor(tmp_path / "floor.json", **changes)
+    assert run(["compare", str(base), str(slower), "--noise", str(path)]) == 64
+    assert "is not a noise floor file" in capsys.readouterr().err
+
+
 def test_damaged_calibration_is_left_out_or_refused(base, slower, capsys):
     """The comparison continues without it; one that was named is an error."""
     path = base.parents[1] / "noise_floor.json"

@@ -82,6 +82,13 @@ def test_one_outage_each_ranks_nothing_and_hides_nothing(compare, base, new, exp
     assert words in comparison["sentence"]
 
 
+def test_earlier_recoveries_do_not_excuse_a_failure_to_recover(compare):
+    code, comparison = compare(
+        [outage(4)] * 3, [outage(4), outage(4), outage(30, successor="none")]
+    )
+    assert (code, verdicts(comparison)["downtime_s"]) == (99, "unclear")
+
+
 def test_restart_is_named_and_more_outages_are_suggested(compare, tmp_path):
     compare([outage(21)], [outage(10, successor="same")], f"--out={tmp_path}")
     page = (tmp_path / "comparison.md").read_text(encoding="utf-8")

@@ -94,6 +94,7 @@ def test_markup_in_a_reason_is_text_and_charts_are_pictures(compare_rows, tmp_pa
     assert all((tmp_path / "out" / name).read_bytes()[:4] == b"\x89PNG" for name in pictures)
 
 
+@pytest.mark.extended  # it takes seconds
 @pytest.mark.parametrize(
     ("base", "new"),
     [

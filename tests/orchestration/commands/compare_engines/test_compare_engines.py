@@ -141,6 +141,93 @@ def test_two_runs_of_an_engine_stand_apart(make_run):
     assert not document(compare_engines([run, run])).warnings
 
 
+@pytest.mark.parametrize(
+    ("delay_ms", "manifest", "condition"),
+    [
+        ((0.0, 5.0), {}, "link delays"),
+        ((0.0, 100.0), {"scenario": {"workload": "mixed"}}, "workloads"),
+        ((0.0, 100.0), {"machine": {"machine_id": "another"}}, "machines"),
+    ],
+)
+def test_runs_under_other_conditions_are_not_comparable(make_run, delay_ms, manifest, condition):
+    first = make_run(simulated.sweep([0, 1]), engine="valkey")
+    other = make_run(simulated.sweep([0, 1], delay_ms=delay_ms), engine="redis", **manifest)
+    comparison = compare_engines([first, other])
+    assert comparison.warnings == [f"The runs are not comparable: their {condition} differ."]
+    assert document(comparison).judgements[-1].tone == "doubtful"
+
+
+def test_settings_of_the_workload_are_compared_where_runs_have_them(make_run):
+    small, large, old = (
+        make_run(simulated.sweep([0, 1]), engine="valkey", scenario=scenario)
+        for scenario in ({"value_bytes": [9, 9]}, {"value_bytes": [9_000, 9_000]}, {})
+    )
+    assert not compare_engines([small, old]).warnings
+    assert compare_engines([small, large]).warnings == [
+        "The runs are not comparable: their workloads differ."
+    ]
+
+
+def test_links_are_compared_one_by_one(make_run):
+    run = make_run(simulated.sweep([0, 1]), engine="valkey")
+
+    def warnings(links):
+        other = changed(run, rows=[changed(row, links=links) for row in run.rows])
+        return compare_engines([run, other]).warnings
+
+    assert not warnings(same_links(2, (0.0, 100.0)))
+    assert warnings((*same_links(1, (0.0, 0.0)), *same_links(1, (100.0, 100.0)))) == [
+        "The runs are not comparable: their link delays differ."
+    ]
+
+
+def test_all_loads_of_a_search_are_named(make_run):
+    run = make_run(simulated.sweep([1]), engine="valkey")
+    search = changed(run, rows=[*run.rows, *(changed(row, rate=7.0) for row in run.rows)])
+    assert compare_engines([search]).loads == ["100 requests/s", "7 requests/s"]
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_run_without_trials_is_named(tmp_path, capsys):
+    folders = [
+        simulated.write_run(tmp_path / "full", simulated.sweep([0, 1]), engine="valkey"),
+        simulated.write_run(tmp_path / "empty", [], engine="redis", run="writes/empty"),
+    ]
+    compare(folders, tmp_path / "out", is_quiet=True, is_json=True)
+    (warning,) = json.loads(capsys.readouterr().out)["warnings"]
+    assert "writes/empty (redis) is left out" in warning
+
+
+@pytest.mark.usefixtures("no_charts")
+@pytest.mark.parametrize("file", ["trials.jsonl", "set_aside.jsonl"])
+def test_replicas_that_differ_are_a_violation(tmp_path, capsys, file):
+    """Also after a discarded trial, since later trials can overwrite the keys."""
+    folder = simulated.write_run(tmp_path / "run", simulated.sweep(), engine="valkey")
+    row = simulated.trial(1, 3)
+    row["parity"]["status"] = "mismatch"
+    with (folder / file).open("a", encoding="utf-8") as rows:
+        rows.write(f"{json.dumps(row)}\n")
+    assert compare([folder], tmp_path / "out", is_quiet=True, is_json=True) == 1
+    out, err = capsys.readouterr()
+    assert json.loads(out)["warnings"] == ["The replicas differ on valkey."]
+    assert "The replicas differ on valkey." in err
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_comparison_without_valid_results_is_inconclusive(tmp_path, capsys):
+    rows = simulated.sweep(stamp="machine-bound")
+    folder = simulated.write_run(tmp_path / "run", rows, engine="valkey")
+    assert compare([folder], tmp_path / "out", is_quiet=True, is_json=True) == 2
+    assert "valid" in capsys.readouterr().err
+
+
+def test_interrupted_run_is_named(make_run):
+    rows = simulated.sweep(trials=2)
+    run = make_run(rows, engine="valkey", status="interrupted", planned_trials=18)
+    (warning,) = compare_engines([run]).warnings
+    assert warning == "valkey: The run was interrupted after 12 of 18 trials."
+
+
 def test_page_is_written_with_its_chart(tmp_path, capsys):
     """The results are also written as JSON."""
     folders = [
@@ -167,6 +254,20 @@ def test_duration_is_announced_before_the_first_sweep(tmp_path, monkeypatch, cap
     order = EnginesOptions(request=SweepRequest(), engines=("kv",), seed=1, out=tmp_path)
     engines_results.run(order, is_quiet=is_quiet, is_json=False)
     assert notes[0].startswith("Measuring 1 engine will take about ") != is_quiet
+
+
+def test_quiet_comparison_is_checked_before_the_first_sweep(tmp_path, monkeypatch):
+    monkeypatch.setattr(engines_results, "sweep_all", lambda *_, **__: ([], 0))
+    request = sweep_request(quorums="0-3")
+    order = EnginesOptions(request=request, engines=("kv",), seed=1, out=tmp_path)
+    with pytest.raises(UsageError, match="--k"):
+        engines_results.run(order, is_quiet=True, is_json=False)
+
+
+def test_list_of_delays_gives_the_number_of_followers(tmp_path):
+    request = sweep_request(links=same_links(3, (0.0, 5.0)))
+    order = EnginesOptions(request=request, engines=("kv",), seed=1, out=tmp_path)
+    assert order.sweep_of("kv").cluster.to_spec().followers == 3
 
 
 def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):

@@ -10,6 +10,7 @@ import pytest
 from orchestration.commands.drill import cleanup, records
 from orchestration.engines.base import journal
 from orchestration.engines.interface.probe import Probe, ProbeError, ServerInfo, Symptom
+from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runs.latest import COPY_MARK
 from tests.cluster.drill.in_process import quorumeter  # noqa: F401 - a fixture
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, write_run
@@ -259,3 +260,26 @@ def test_error_of_a_server_does_not_show_the_password(database, abandon, quorume
     for arguments in ([URL], ["--resume", FOLDER]):
         message = quorumeter("drill", *arguments).err
         assert ("***" in message, "denied" in message) == (True, False)
+
+
+@pytest.mark.parametrize("ending", [{"cleanup_error": "It remains."}, {"status": "running"}])
+def test_checked_table_is_removed_without_the_journal(ending, database, abandon, quorumeter):
+    abandon()
+    database.hooks["drop"] = deny
+    quorumeter("drill", "--resume", FOLDER)
+    database.hooks.clear()
+    ActiveRun.load(FOLDER).record(**ending)
+    journal.forget_table(database.table)
+    quorumeter("drill", "--resume", FOLDER)
+    assert not database.rows[NEW]
+    assert "cleanup_error" not in json.loads((FOLDER / "summary.json").read_bytes())
+
+
+def test_tokens_in_the_files_of_a_killed_drill_are_masked(abandon, quorumeter):
+    abandon()
+    ActiveRun.load(FOLDER).record(status="running")
+    statistics = FOLDER / records.APPLICATION_FOLDER / "locust_stats.csv"
+    statistics.parent.mkdir()
+    statistics.write_bytes(b"GET,/a?token=hunter2")
+    quorumeter("drill", "--resume", FOLDER)
+    assert statistics.read_bytes() == b"GET,/a?token=***"

@@ -135,7 +135,7 @@ def drill(database, tmp_path):
 
 def reads_of(run):
     events = [*run.events(Reads)]
-    names = ("writes", "stale", "never_visible", "errors")
+    names = ("writes", "stale", "never_visible", "errors", "unanswered")
     totals = {name: sum(getattr(reads, name) for reads in events) for name in names}
     delays_ms = [delay for reads in events for delay in Counter(reads.visible_ms).elements()]
     return SimpleNamespace(**totals, delays_ms=delays_ms, longest_ms=max(delays_ms, default=None))
@@ -274,6 +274,28 @@ def test_timeout_on_a_dead_connection_does_not_hold_writes_back(drill, database)
         running.more_writes(10)
 
 
+@pytest.mark.usefixtures("fast_probes")
+def test_pool_stays_on_a_former_leader_that_is_slower_on_new_connections(drill, database):
+    thawed = threading.Event()
+    with drill() as running:
+        running.more_writes(1)
+        running.until(lambda: running.writers._pool.idle)
+
+        def freeze(session):
+            if session.server == "a":
+                (thawed if session in pooled else database.released).wait()
+
+        pooled = set(database.sessions)
+        database.on_write = freeze
+        running.until(lambda: running.writers._pool.writes_in_flight >= pool.MAX_UNANSWERED)
+        database.server = "b"
+        running.until(lambda: running.writers.tracker.server == "b")
+        servers = set()
+        database.on_write = lambda session: servers.add(session.server)
+        thawed.set()
+        running.until(lambda: "a" in servers)
+
+
 def vanish(running, database, servers):
     for server in servers:
         block_commits(running, database)
@@ -321,6 +343,7 @@ def test_sleep_of_the_machine_is_a_pause(drill, monkeypatch):
     assert sum(write.paused_ns for write in running.run.attempts()) >= 600 * 10**9
 
 
+@pytest.mark.extended  # it takes seconds
 @pytest.mark.parametrize("leader", ["a", "b"])
 def test_late_acknowledgment_after_the_end_is_no_outage(drill, database, monkeypatch, leader):
     def answer_late(_session):
@@ -474,6 +497,7 @@ def test_writes_that_the_replica_does_not_answer_for_count_as_missed(drill, data
         running.more_writes(20)
     reads = reads_of(running.run)
     assert reads.writes >= reads.stale >= reads.never_visible >= 20
+    assert reads.stale >= reads.unanswered >= 20
 
 
 def test_time_in_which_a_read_hangs_is_a_delay(drill, database, monkeypatch):
@@ -555,3 +579,66 @@ def test_writes_that_a_failover_lost_are_no_delay_of_the_replica(drill, database
     reads = reads_of(running.run)
     assert reads.stale > 0
     assert reads.never_visible == 0
+
+
+def rows_by_server(database):
+    """Give each server its own rows, unless the returned dictionary has one set for both."""
+    rows = {"a": set(), "b": set()}
+
+    class Separate(Session):
+        def write(self, number):
+            database.on_write(self)
+            rows[self.server].add(number)
+
+        def read(self, first, end):
+            return rows[self.server].intersection(range(first, end))
+
+    def log_in(server=""):
+        session = Separate(database)
+        session.server = server or database.server
+        database.on_login(session)
+        return session
+
+    database.connect = lambda **_: log_in()
+    return rows, log_in
+
+
+@pytest.mark.extended  # it takes seconds
+@pytest.mark.usefixtures("fast_probes")
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_former_leader_is_split_only_if_its_writes_do_not_arrive(database, drill, is_shared):
+    rows, _ = rows_by_server(database)
+    if is_shared:
+        rows["b"] = rows["a"]
+    with drill() as running:
+        tracker = running.writers.tracker
+        running.more_writes(10)
+        database.server = "b"
+        if is_shared:
+            running.until(lambda: tracker.is_peer("a"))
+            database.server = "a"
+            running.until(lambda: running.writers.steady_s > 1)
+        else:
+            running.until(lambda: "Split brain" in running.output())
+    replayed = OutageTracker(tracker.interval_ns)
+    for attempt in running.run.attempts():
+        replayed.add(attempt)
+    assert bool(replayed.replaced["a"].split_brain_ns) != is_shared
+    assert replayed.was_replaced("a", attempt.end_ns) != is_shared
+
+
+@pytest.mark.usefixtures("fast_probes")
+@pytest.mark.parametrize("is_promoted", [True, False])
+def test_later_host_gets_writes_only_after_its_promotion(database, drill, is_promoted):
+    rows, log_in = rows_by_server(database)
+    logins = itertools.count()
+
+    def second_host():
+        if next(logins) < 3 and is_promoted:
+            raise ProbeError(Symptom.READ_ONLY, "read-only", is_definite=True)
+        return log_in("b")
+
+    database.logins_per_host = lambda: [lambda: log_in("a"), second_host]
+    with drill() as running:
+        running.until(lambda: rows["b"] or (not is_promoted and next(logins) > 30))
+    assert bool(rows["b"]) == is_promoted

@@ -55,7 +55,7 @@ def plan_of(capsys):
         ([URL, "--require", "stale<1%"], "only with --reader"),
         ([URL, "--require", "downtime>1s"], "must be an upper bound"),
         ([URL, "--require", "downtime<30"], "expected a unit (us, ms, s or m)"),
-        ([URL, "--require", "mttr<30s"], "expected downtime, lost, rpo, rto, app_downtime, "),
+        ([URL, "--require", "mttr<30s"], "expected downtime, lost, rpo, app_downtime, "),
         ([URL, "--require", "app_downtime<30s"], "only with -f"),
         ([URL, "--require", "app_errors=0"], "only with -f"),
         ([URL, "--users", "5"], "apply only to -f"),

@@ -4,7 +4,7 @@ import pytest
 
 from orchestration.commands.drill.records import Start
 from orchestration.commands.drill.results import summarise
-from tests.orchestration.commands.drill.scripted import Incident, S, Simulation
+from tests.orchestration.commands.drill.scripted import Incident, S, Simulation, ns
 
 OLD, NEW = "db1.example:5432", "db2.example:5432"
 
@@ -32,6 +32,17 @@ def test_failures_beside_working_writes_widen_the_downtime(
     simulation.writes.sort()
     (test,) = summarise(simulation.save(tmp_path, require="downtime<6s")).requirements
     assert (test.at_most and round(test.at_most / 1_000), test.result) == (at_most_s, result)
+
+
+@pytest.mark.parametrize("outcome", ["ok", "failed", "unknown"])
+@pytest.mark.parametrize(("duration_s", "delays_s"), [(0.9, []), (47, [47])])
+def test_duration_decides_whether_a_write_hung(outcome, duration_s, delays_s, tmp_path):
+    simulation = Simulation([Incident(steady_s=80)], warmup_s=20)
+    symptom = None if outcome == "ok" else "refused"
+    simulation._add(20 * S - 1, outcome, OLD, symptom=symptom, end_ns=ns(20 + duration_s))
+    simulation.writes.sort()
+    summary = summarise(simulation.save(tmp_path))
+    assert [round(delay.duration_s) for delay in summary.delays] == delays_s
 
 
 @pytest.mark.parametrize(

@@ -1,18 +1,23 @@
 """Which MongoDB addresses a drill accepts, and where its collection then is."""
 
 import socket
+from contextlib import closing
+from functools import partial
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from orchestration.commands.drill.sentences import delay_remedy
 from orchestration.config.target import engine_at, parse_probe_address, parse_target
-from orchestration.engines.interface.probe import ProbeError, probe_class
+from orchestration.engines.interface.probe import RESPONSE_TIMEOUT_S, ProbeError, probe_class
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.errors import UsageError
 
 dns_name = pytest.importorskip("dns.name")
 resolver = pytest.importorskip("dns.resolver")
-pytest.importorskip("pymongo")
+pymongo = pytest.importorskip("pymongo")
+pytest.importorskip("orchestration.engines.mongodb.probe")  # before a test replaces MongoClient
 
 
 @pytest.fixture(autouse=True)
@@ -73,6 +78,41 @@ def test_collection_is_in_the_database_of_the_url(path, database):
     probe = probe_at(f"mongodb://db1{path}")
     assert probe.place == f"the collection {database}.numbers"
     assert probe.by_hand == f'db.getSiblingDB("{database}").numbers.drop()'
+
+
+@pytest.mark.parametrize(
+    ("query", "timeout_s"),
+    [
+        ("socketTimeoutMS=5000", 5),
+        ("w=1;SOCKETTIMEOUTMS=250", 0.25),
+        ("socketTimeoutMS=0", RESPONSE_TIMEOUT_S),
+        ("", RESPONSE_TIMEOUT_S),
+    ],
+)
+def test_socket_timeout_applies_only_to_the_measured_writes(query, timeout_s, monkeypatch):
+    monkeypatch.setattr("pymongo.MongoClient", partial(pymongo.MongoClient, connect=False))
+    monkeypatch.setattr("orchestration.engines.mongodb.probe.MongoSession.log_in", Mock())
+    probe = probe_at(f"mongodb://db1/?{query}")
+    with (
+        closing(probe.connect_as_application()) as measured,
+        closing(probe.connect(for_writes=True)) as check,
+    ):
+        assert measured._client.options.pool_options.socket_timeout == timeout_s
+        assert check._client.options.pool_options.socket_timeout == RESPONSE_TIMEOUT_S
+
+
+def test_warning_of_connections_that_hang_suggests_the_socket_timeout():
+    assert "`socketTimeoutMS=5000`" in delay_remedy({"open_connections"}, "mongodb")
+
+
+def test_majority_that_the_primary_has_alone_is_asynchronous(monkeypatch):
+    reply = {"version": "8.0.0", "hosts": ["db1:27017"], "arbiters": ["db2:27017"]}
+    monkeypatch.setattr("pymongo.MongoClient", partial(pymongo.MongoClient, connect=False))
+    monkeypatch.setattr("orchestration.engines.mongodb.probe.MongoSession.log_in", Mock())
+    with closing(probe_at("mongodb://db1/?w=majority").connect(for_writes=True)) as session:
+        monkeypatch.setattr(session, "_command", lambda _name: reply)
+        server = session.describe()
+    assert (server.revealed.quorum, server.replication) == (0, "asynchronous")
 
 
 def test_empty_tag_set_stays_as_the_last_choice_of_a_reader():

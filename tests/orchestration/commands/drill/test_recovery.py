@@ -72,6 +72,17 @@ def test_each_frequent_request_is_down_between_its_successes(until_s):
     assert result.is_settled
 
 
+def test_pages_that_each_fail_once_have_a_downtime():
+    lines = [
+        response(name, at_s + offset_s, "http_500" if at_s == START_S else "")
+        for offset_s, name in enumerate("abcd", 1)
+        for at_s in range(0, END_S - 5, 5)
+    ]
+    result = result_of(*lines)
+    assert (result.errors, result.downtime_at_least_s) == (4, 0)
+    assert RESUMED_S - START_S <= result.downtime_s <= result.downtime_at_most_s
+
+
 def tail_of_errors(last_s):
     return [response("a", at_s + 0.05, "http_500") for at_s in range(16, last_s + 1)]
 
@@ -154,6 +165,15 @@ def test_slow_request_that_is_first_sent_in_the_outage_does_not_hang():
     slow = [response("b", at_s, took_s=3) for at_s in range(16, END_S, 4)]
     result = result_of(*down("a", RESUMED_S), *slow)
     assert (result.is_recovered, named(result, "b").downtime_s) == (True, 0)
+
+
+@pytest.mark.parametrize("exceptions_s", [(), (12.05,)])
+def test_slow_request_is_no_trouble_of_the_task_exceptions(exceptions_s):
+    slow = [response("b", at_s, took_s=3) for at_s in range(16, END_S, 4)]
+    raised = [replace(response(TASK_EXCEPTIONS, s, "KeyError"), user=1) for s in exceptions_s]
+    recovery = recovery_of(*down("a", RESUMED_S), *slow, *raised)
+    assert recovery.result().is_recovered
+    assert not recovery.is_worth_waiting()
 
 
 def test_request_that_hangs_beside_successes_has_not_recovered():

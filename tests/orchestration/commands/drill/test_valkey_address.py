@@ -54,7 +54,7 @@ def test_address_is_understood(url, engine, servers, user, database, wait):
         ("redis://db1?replicas=-1", "such as replicas=1"),
         ("redis+sentinel://db1/shop?replicas=", "such as replicas=1"),
         ("redis://db1?wait=1", "only as wait=aof"),
-        ("redis://db1?socket_timeout=1", "socket_timeout is not supported"),
+        ("redis://db1?socket_timeout=soon", "must be a number of seconds"),
         ("redis://db1?sentinel_user=app", "sentinel_user is not supported"),
         ("valkey://db1?ssl_ca_certs=ca.pem", "Replace valkey with valkeys"),
         ("rediss://db1?ssl_cert_reqs=never", "required or optional or none"),

@@ -79,6 +79,32 @@ def test_downtime_of_a_finished_outage_is_exact(tmp_path):
     assert not test.is_lower_bound
 
 
+@pytest.mark.parametrize("outages", [[], [Incident((("refused", 0.3),), "same")]])
+def test_short_outage_does_not_hide_a_longer_stall(tmp_path, outages):
+    simulation = Simulation([Incident((("timed_out", 0.9),), "same"), *outages])
+    simulation.writes = [write for write in simulation.writes if write.symptom != "timed_out"]
+    simulation.committed.clear()
+    run = simulation.save(tmp_path, require="downtime<500ms")
+    manifest = replace(run.manifest, plan=replace(run.manifest.plan, expect="no-failover"))
+    summary = summarise(replace(run, manifest=manifest))
+    assert (len(summary.outages), summary.result) == (len(outages), "unknown")
+
+
+@pytest.mark.parametrize(("timeout_s", "exit_code"), [(5, 2), (300, 0)])
+def test_next_round_does_not_rescue_a_stuck_application(tmp_path, timeout_s, exit_code):
+    """It stays on the old primary, which leads again after the second round."""
+    incidents = [Incident(steady_s=16), Incident(successor="previous", steady_s=15)]
+    run = Simulation(incidents, warmup_s=6).save(tmp_path, trigger="switch")
+    add_application(run, {"POST /orders": (6, 26)})
+    manifest = replace(run.manifest, plan=replace(run.manifest.plan, timeout_s=timeout_s))
+    summary = summarise(replace(run, manifest=manifest))
+    assert conclude(summary)[0] == exit_code
+    if exit_code:
+        assert summary.doubts == ["the application did not recover"]
+        assert summary.application.downtime_at_most_s is None
+        assert "`POST /orders` had not recovered when the next round began." in headline(summary)
+
+
 def test_undecided_requirement_casts_no_doubt_on_the_measurements(tmp_path):
     summary = judged(tmp_path, "app_errors<7", ignored_errors=3)
     assert (summary.doubts, summary.verdict, downtime_at_most_s(summary)) == ([], "unknown", 30)
@@ -135,6 +161,14 @@ def test_each_outage_has_the_last_k_that_was_read_before_it(tmp_path, readings, 
     assert bool([*warnings(summary)]) is (k == 0)
 
 
+def test_lower_k_is_noticed_without_a_reading_between_two_failovers(tmp_path):
+    simulation = Simulation([Incident(steady_s=0.4, is_checked=False), Incident()])
+    run = simulation.save(tmp_path, revealed={"quorum": 1, "followers": 2})
+    server, revealed = simulation.server, Revealed(quorum=0, followers=1)
+    run.add(Setting(at_ns=ns(9), server=server, durability="", replication=None, revealed=revealed))
+    assert "k=0 instead of k=1" in summarise(run).sentence
+
+
 @pytest.mark.parametrize(
     ("manifest", "setting"),
     [
@@ -172,3 +206,14 @@ def test_k_that_the_client_chooses_does_not_drop_with_the_followers(tmp_path):
     server, revealed = simulation.truths[0].new_server, Revealed(quorum=1, followers=0)
     run.add(Setting(at_ns=ns(7), server=server, durability="", replication=None, revealed=revealed))
     assert summarise(run).outages[0].k_after == 1
+
+
+@pytest.mark.parametrize(("unanswered", "result"), [(5, "unknown"), (4, "passed")])
+def test_failed_reads_say_nothing_about_a_replica(tmp_path, unanswered, result):
+    reads = {"writes": 100, "stale": 5, "on_leader": 95, "visible_ms": {1: 100}}
+    run = Simulation([Incident()]).save(
+        tmp_path, reads=reads | {"unanswered": unanswered}, require="stale<10% and visible<1s"
+    )
+    summary = summarise(run)
+    assert [test.result for test in summary.requirements] == [result, result]
+    assert ("went to the primary" in summary.sentence) is (result == "unknown")

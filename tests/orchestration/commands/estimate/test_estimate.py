@@ -523,6 +523,16 @@ def test_blocked_commits_are_named_and_fail_the_command(cluster, estimate):
 
 
 @pytest.mark.usefixtures("writer")
+def test_standby_that_is_down_is_named_in_the_saved_report_and_the_advice(cluster, estimate):
+    with in_force(cluster, synchronous_standby_names="ANY 1 (follower1, db9)"):
+        assert estimate()[0] == 0
+    run(["advise", "--quiet"])
+    (folder,) = Path("reports", "estimate").iterdir()
+    for page in (folder / "summary.md", Path("reports", "advice", "summary.md")):
+        assert "db9 is listed in" in page.read_text("utf-8")
+
+
+@pytest.mark.usefixtures("writer")
 def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, estimate, monkeypatch):
     monkeypatch.setattr(postgres, "DELAYED_S", 2.0)
     url = f"{cluster.leader_url}?options=-c%20synchronous_commit%3Dremote_apply"
@@ -535,6 +545,20 @@ def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, est
     assert [price["hangs"] for price in estimated_waits["quorums"]] == [False, False, True]
     assert "Commits continue if 1 of the synchronous standbys fails." in stderr
     assert re.search(r"follower3 applies WAL at least \d+ s late", stderr)
+
+
+@pytest.mark.parametrize("level", ["", "on", "off"])
+def test_level_that_hides_the_servers_is_not_taken_for_everyones(cluster, level):
+    url = cluster.leader_url + (level and f"?options=-c%20synchronous_commit%3D{level}")
+    primary = WatchedPostgres(POSTGRES, *described("postgres", url=url, secret=SECRET))
+    wait_until(cluster.is_whole, "a standby is still cut off")
+    cluster.set_quorum(1)
+    try:
+        survival = primary.state().describe()[-1]
+    finally:
+        primary.stop()
+        cluster.set_quorum(0)
+    assert ("may not hold for other sessions" in survival) == bool(level)
 
 
 @contextmanager

@@ -41,6 +41,13 @@ def test_forecast_needs_no_zones_and_few_followers():
     assert quorum["lost"] == {"leader": 0.0, "leader and one more": None}
 
 
+@pytest.mark.parametrize("options", [["--followers", "0"], ["--engine", "etcd", "--size", "1"]])
+def test_single_node_loses_everything(capsys, options):
+    (quorum,) = predicted(*options)
+    assert (quorum["p50_ms"], quorum["lost"]["leader"]) == (0, None)
+    assert " all " in printed(capsys, *options)
+
+
 def test_one_row_is_limited_by_the_mean_wait(capsys):
     assert run(["predict", "--delay", "1,5", "--json"]) == 0
     limits = [quorum["commits_per_s_per_row"] for quorum in json.loads(capsys.readouterr().out)]

@@ -7,11 +7,15 @@ from pathlib import Path
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.commands.rehearsal.command import _Rehearsal
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.rehearsal import MEANINGS, choose_cluster
+from orchestration.runner import lifecycle
+from orchestration.runner.application import ApplicationError
 from orchestration.system import silence
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill.rehearsing import LOCUSTFILE
+from tests.orchestration.commands.rehearsal.simulated import STUCK, Behavior, save
 
 APP = ["--app", "./serve", "-f", "users.py"]
 
@@ -80,6 +84,22 @@ def test_program_that_already_listens_gets_no_request(capsys):
         with other.accept()[0] as connection:
             assert connection.recv(1) == b""
     assert "already answers" in capsys.readouterr().err
+
+
+@pytest.mark.extended  # it takes seconds
+@pytest.mark.parametrize(
+    ("first", "exit_code"), [(Behavior(), 2), (STUCK, 99), (Behavior(lost_s=1), 1)]
+)
+def test_error_in_a_later_fault_does_not_hide_a_failure(first, exit_code, monkeypatch, capsys):
+    def abort(rehearsal, _faults):
+        save(rehearsal.folder.path, {"crash": first})
+        raise ApplicationError("The application did not start again.")
+
+    monkeypatch.setattr(lifecycle, "find_programs", lambda _: None)
+    monkeypatch.setattr(_Rehearsal, "run", abort)
+    host = f"--host=http://{HOST}:{free_ports(1)[0]}"
+    assert run(["rehearse", *APP, host, "--faults=crash,no-quorum"]) == exit_code
+    assert "did not start again" in capsys.readouterr().err
 
 
 def test_system_that_ignores_the_socket_option_passes_nothing(require_server, monkeypatch, capsys):

@@ -1,9 +1,8 @@
 """The results, reports and comparisons of simulated rehearsals."""
 
 import json
-from collections.abc import Mapping
-from types import MappingProxyType
-from typing import NamedTuple
+from pathlib import Path
+from unittest.mock import MagicMock
 from xml.etree import ElementTree as ET
 
 import msgspec
@@ -12,84 +11,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from orchestration.cli.drill_options import _parse_requirements
 from orchestration.cli.main import run
+from orchestration.commands.drill.records import Round
 from orchestration.commands.rehearsal import records, report, results, sentences
-from orchestration.config.rehearsal import WRITE_QUANTITIES
-from orchestration.load.contract.request_log import Response
+from orchestration.commands.rehearsal.watch import Watch
+from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Response, Waiting
+from orchestration.runner.application import ApplicationError
 from orchestration.runner.index import find_runs
-from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
-
-FOREVER_S = 1_000
-
-
-class Behavior(NamedTuple):
-    """What happens around a failover of 5 s."""
-
-    down_s: float = 5
-    new: int = 4
-    lingering: int = 0
-    stranded: int = 0
-    exit_code: int | None = None
-    lost_s: float = 0
-    before: int = 4
-    record: Mapping = MappingProxyType({})
-
-
-STUCK = Behavior(FOREVER_S, stranded=4)
-
-
-def storing(lost=0, duplicates=0, obstacle=None, **behavior):
-    writes = {"request": "POST /orders", "acknowledged": 200, "met_fault": 9, "obstacle": obstacle}
-    if not obstacle:
-        writes |= {"lost": lost, "duplicates": duplicates, "tables": ["orders"]}
-        writes |= {"lost_values": ["first"] * lost, "duplicated_values": ["second"] * duplicates}
-    return Behavior(record={"writes": [writes]}, **behavior)
-
-
-def save(folder, behaviors, require=""):
-    """Store a rehearsal. A fault without a behavior was not tested."""
-    for fault, behavior in behaviors.items():
-        if behavior is None:
-            continue
-        incident = Incident(phases=(("refused", 5),), steady_s=25, lost_s=behavior.lost_s)
-        simulation = Simulation([incident], rate=10, warmup_s=5)
-        of_drill = "" if require.startswith(WRITE_QUANTITIES) else require
-        drill = simulation.save(records.folder_of(folder, fault), require=of_drill)
-        add_application(drill, {"POST /orders": (5, 5 + behavior.down_s)})
-        (drill.folder / "manifest.json").unlink()
-        record = {
-            "drill": drill.manifest,
-            "connections": {"during": 4, **behavior._replace(record=None)._asdict()},
-            "app_exit_code": behavior.exit_code,
-            **behavior.record,
-        }
-        (drill.folder / records.FAULT_FILE).write_bytes(msgspec.json.encode(record))
-    manifest = {
-        "kind": "rehearsal",
-        "run": f"rehearsal/{folder.name}",
-        "command": ["quorumeter", "drill"],
-        "started_at": "2025-06-01T10:02:00Z",
-        "status": "complete",
-        "clusters": [{"engine": "postgres", "followers": 2}],
-        "plan": {
-            "app": "./serve",
-            "workload": {"kind": "locust", "path": "users.py"},
-            "k": 1,
-            "faults": [*behaviors],
-            "users": 10,
-            "spawn_rate": None,
-            "rate_per_s": 10,
-            "settle_s": 10,
-            "timeout_s": 25,
-            "requirements": msgspec.to_builtins(_parse_requirements(require, ""))
-            if require
-            else [],
-        },
-    }
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / "manifest.json").write_text(json.dumps(manifest))
-    return folder
+from tests.orchestration.commands.drill.scripted import ns
+from tests.orchestration.commands.rehearsal.simulated import (
+    FOREVER_S,
+    STUCK,
+    Behavior,
+    save,
+    storing,
+)
 
 
 @pytest.mark.parametrize(
@@ -110,6 +46,7 @@ def save(folder, behaviors, require=""):
         (storing(lost=1), ("recovered", None, 1), "did not reach `orders`, such as `first`"),
         (storing(duplicates=2), ("recovered", None, 1), "The application stored 2 writes twice"),
         (storing(obstacle="not-kept"), ("recovered", None, 0), "cannot be checked"),
+        (storing(obstacle="not-searched"), ("inconclusive", None, 2), "search of the database"),
         (
             Behavior(stranded=1, record={"rejected_writes": 9}),
             ("not-recovered", "stayed-read-only", 99),
@@ -184,6 +121,11 @@ def test_good_responses_meet_no_limit_while_writes_are_rejected(tmp_path):
     assert [test.result for test in result.requirements] == ["unknown"]
 
 
+def test_untested_faults_are_named_beside_a_failure(tmp_path):
+    summary = results.read(save(tmp_path, {"crash": STUCK, "no-quorum": None}))
+    assert summary.sentence.endswith("1 of 2 faults. There is no result for no-quorum.")
+
+
 def test_dead_host_without_a_connection_has_tested_nothing(tmp_path):
     summary = results.read(
         save(tmp_path, dict.fromkeys(("crash", "dead-host"), Behavior(before=0)))
@@ -207,6 +149,42 @@ def test_writes_that_succeed_during_the_outage(tmp_path, fields, behavior, expec
     assert (result.outcome, result.unproven_writes > 0, result.exempt_writes > 0) == expected
 
 
+@pytest.mark.parametrize(("followers", "outcome"), [(1, "inconclusive"), (2, "recovered")])
+def test_no_write_can_commit_without_the_only_standby(tmp_path, followers, outcome):
+    manifest = save(tmp_path, {"one-standby": Behavior(1)}) / "manifest.json"
+    manifest.write_text(manifest.read_text().replace('"followers": 2', f'"followers": {followers}'))
+    assert results.read(tmp_path).faults[0].outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("settled_ns", "outcome"), [(None, "not-recovered"), (ns(30), "recovered")]
+)
+def test_requests_that_hang_only_while_the_load_is_stopped(tmp_path, settled_ns, outcome):
+    save(tmp_path, {"crash": Behavior(record={"settled_ns": settled_ns})})
+    log = results.drill_of(records.read(tmp_path), "crash").requests_path
+    with log.open("ab") as file:
+        file.write(msgspec.json.encode(Waiting(ns(34.9), {"POST /orders": ns(31)})) + b"\n")
+    assert results.read(tmp_path).faults[0].outcome == outcome
+
+
+@pytest.mark.parametrize("fault", ["crash", "one-standby"])
+def test_exit_between_the_baseline_and_the_fault_is_no_result(tmp_path, monkeypatch, fault):
+    rehearsal = records.read(save(tmp_path, {fault: Behavior()}))
+    app, deployment = MagicMock(exit_code=5, last_lines=str), MagicMock()
+    monkeypatch.setattr(Watch, "_learn_baseline", lambda _: None)
+    watch = Watch(
+        plan=rehearsal.manifest.plan,
+        run=results.drill_of(rehearsal, fault),
+        deployment=deployment,
+        app=app,
+        monitor=MagicMock(now_ns=int),
+        load=MagicMock(),
+    )
+    with pytest.raises(ApplicationError, match="exited with code 5 before the fault"):
+        watch.observe(fault)
+    deployment.under.assert_not_called()
+
+
 def test_one_late_error_is_no_failure_to_recover(tmp_path):
     (log,) = save(tmp_path, {"crash": Behavior()}).rglob("requests.jsonl")
     lines = [json.loads(line) for line in log.read_text().splitlines()]
@@ -217,6 +195,14 @@ def test_one_late_error_is_no_failure_to_recover(tmp_path):
     summary = results.read(tmp_path)
     assert summary.faults[0].outcome == "inconclusive"
     assert "RemoteDisconnected" in str(report.document(records.read(tmp_path), summary).warnings)
+
+
+def test_page_with_the_fixes_can_be_opened_from_any_folder(tmp_path):
+    folder = save(tmp_path, {"read-only": Behavior(stranded=1, record={"rejected_writes": 1})})
+    warnings = report.document(records.read(folder), results.read(folder)).warnings
+    (page,) = (Path(str(text).split("`")[1]) for text in warnings if "pools.md" in str(text))
+    assert page.is_absolute()
+    assert page.is_file()
 
 
 def test_report_has_a_timeline_and_test_cases_per_fault_and_is_listed_once(tmp_path):
@@ -240,6 +226,11 @@ def test_damaged_file_is_reported(tmp_path, capsys):
     assert "cannot be read as a rehearsal" in capsys.readouterr().err
 
 
+def beside_checked_writes(behavior):
+    other = storing().record["writes"][0] | {"request": "POST /carts"}
+    return Behavior(record={"writes": [other, *behavior.record["writes"]]})
+
+
 @pytest.mark.parametrize(
     ("base", "new", "expected"),
     [
@@ -254,6 +245,14 @@ def test_damaged_file_is_reported(tmp_path, capsys):
         (storing(duplicates=1), storing(), ("better", 0)),
         (Behavior(), storing(lost=1), ("unknown", 2)),
         (storing(), Behavior(), ("unknown", 2)),
+        (storing(duplicates=None), storing(duplicates=3), ("unknown", 2)),
+        (storing(), storing(duplicates=None), ("unknown", 2)),
+        (storing(duplicates=None), storing(), ("similar", 0)),
+        (
+            beside_checked_writes(storing(lost=1)),
+            beside_checked_writes(storing(obstacle="not-kept")),
+            ("unknown", 2),
+        ),
         (STUCK, None, ("unknown", 2)),
     ],
 )
@@ -262,6 +261,28 @@ def test_comparison(tmp_path, capsys, base, new, expected):
     code = run(["compare", *map(str, folders), "--json", "--fail-on-regression"])
     (fault,) = json.loads(capsys.readouterr().out)["faults"]
     assert (fault["verdict"], code) == expected
+
+
+@pytest.mark.parametrize("trouble", ["redirect", "exception", "no-response"])
+def test_reads_fail_and_hang_as_in_a_drill(tmp_path, trouble):
+    """Commits block from 5 s to 10 s, and reads of the stock stop at 6 s."""
+    drill = results.drill_of(records.read(save(tmp_path, {"no-quorum": Behavior()})), "no-quorum")
+    drill.add(Round(number=1, start_ns=ns(5), end_ns=ns(10), exit_code=0, output_file=""))
+    lines = []
+    for write in drill.requests():
+        read = Response("GET /stock", write.start_ns, write.end_ns, user=1)
+        lines += [write, replace(read, name="GET /static", user=2)]
+        if read.start_ns < ns(6):
+            lines.append(read)
+        elif trouble == "redirect":
+            lines.append(replace(read, redirect="/error"))
+        elif trouble == "exception":
+            lines += [read, replace(read, name=TASK_EXCEPTIONS, error="KeyError")]
+        else:
+            lines.append(Waiting(read.end_ns, {read.name: ns(6)}))
+    drill.requests_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
+    (result,) = results.read(tmp_path).faults
+    assert (result.reads, result.reads_stopped_after_s) == ("stopped", pytest.approx(1, abs=0.3))
 
 
 @given(full=st.none() | st.integers(101, 135), last=st.integers(90, 200), fails=st.booleans())

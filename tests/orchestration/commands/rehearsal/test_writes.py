@@ -1,8 +1,9 @@
 """The search for an application's values, and the conclusions from it."""
 
-import io
 import json
+import os
 import random
+import sys
 from collections import Counter
 from uuid import UUID
 
@@ -16,6 +17,7 @@ from orchestration.commands.rehearsal.signs import Processes
 from orchestration.commands.rehearsal.writes import find_obstacles, judge
 from orchestration.engines.base import dump
 from orchestration.engines.postgres.local import DUMPED_TABLE
+from orchestration.errors import ClusterError
 from orchestration.load.contract.request_log import Response
 from tests.orchestration.commands.drill.scripted import ns
 
@@ -39,8 +41,8 @@ cells = st.tuples(
 )
 
 
-@given(st.dictionaries(st.sampled_from(["a", "b"]), st.lists(st.lists(cells))), st.integers(1, 300))
-def test_search_counts_the_rows_with_each_value(tables, block_bytes):
+@given(st.dictionaries(st.sampled_from(["a", "b"]), st.lists(st.lists(cells))), st.integers(1, 9))
+def test_search_counts_the_rows_with_each_value(tables, block_lines):
     text, expected = "", {}
     for table, rows in tables.items():
         text += f"COPY {table} (note) FROM stdin;\n"
@@ -48,10 +50,29 @@ def test_search_counts_the_rows_with_each_value(tables, block_bytes):
             text += "\t".join(padding + form(value) for padding, value, form in row) + "\n"
             for value in {value for _, value, _ in row} - {VALUES[0]}:
                 expected.setdefault(table, Counter())[value] += 1
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(dump, "BLOCK_BYTES", block_bytes)
-        blocks = dump.split_tables(io.BytesIO(text.encode()), DUMPED_TABLE)
-        assert search(VALUES[1:], blocks) == expected
+    lines = text.encode().splitlines(keepends=True)
+    blocks = [b"".join(lines[at : at + block_lines]) for at in range(0, len(lines), block_lines)]
+    assert search(VALUES[1:], dump.split_tables(blocks, DUMPED_TABLE)) == expected
+
+
+def dumped_by(script):
+    return [*dump.read_dump([sys.executable, "-c", script], os.environ, DUMPED_TABLE)]
+
+
+def test_block_of_a_dump_ends_with_a_whole_line(monkeypatch):
+    monkeypatch.setattr(dump, "BLOCK_BYTES", 3)
+    assert [rows.split() for _, rows in dumped_by("print('first'); print('second')")] == [
+        [b"first"],
+        [b"second"],
+    ]
+
+
+def test_dump_that_fails_or_stalls_is_an_error(monkeypatch):
+    with pytest.raises(ClusterError, match="failed:\nno access"):
+        dumped_by("raise SystemExit('no access')")
+    monkeypatch.setattr(dump, "BLOCK_TIMEOUT_S", 0.1)
+    with pytest.raises(ClusterError, match="made no progress"):
+        dumped_by("import time; time.sleep(20)")
 
 
 @pytest.mark.parametrize("offset", range(9))
@@ -109,6 +130,8 @@ def test_few_requests_before_the_fault_are_no_control():
         ([*VALUES, "order 17"], "short"),
         ([*VALUES, VALUES[3].upper()], "repeated"),
         (["customer-order-number-1", "customer-order-number-12"], "repeated"),
+        (["2-customer-order-number", "12-customer-order-number"], "repeated"),
+        (["order 17"], "short"),
     ],
 )
 def test_value_that_could_be_found_by_chance_is_refused(values, obstacle):

@@ -21,6 +21,7 @@ from orchestration.runner import benchmark
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
 from orchestration.system.interrupt import Interrupted
+from orchestration.trials.locust import LostWorkerError, UnfitWorkerError
 from tests.orchestration.commands.sweep.faked import (
     SCENARIO,
     FakeCluster,
@@ -165,6 +166,27 @@ def test_second_k_is_searched_from_where_the_first_one_came_to(tmp_path):
     first, second = GOAL.quorums
     assert rates[second][0] == SATURATE.write(run.path).summary.results[first].rate
     assert len(rates[second]) < len(rates[first]) - 3
+
+
+def test_trials_that_lose_a_worker_change_no_result(tmp_path):
+    def trial(cell):
+        if cell.attempt < 3:
+            raise LostWorkerError("Worker w1 was lost")
+        return sustaining({0: 1_000, 1: 500})(cell)
+
+    _, steady, _ = search(tmp_path / "a", FakeCluster(), sustaining({0: 1_000, 1: 500}))
+    _, losing, _ = search(tmp_path / "b", FakeCluster(), trial)
+    results = [SATURATE.write(run.path).summary.results for run in (steady, losing)]
+    assert results[0] == results[1]
+
+
+def test_worker_that_cannot_start_ends_the_search_at_once(tmp_path):
+    def trial(_):
+        raise UnfitWorkerError("The worker on w1 did not start")
+
+    ending, _, _ = search(tmp_path, cluster := FakeCluster(), trial)
+    assert (ending.status, len(cluster.quorums)) == ("failed", 1)
+    assert "w1 did not start" in ending.message
 
 
 def test_every_trial_is_reported(tmp_path):

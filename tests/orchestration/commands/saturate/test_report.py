@@ -123,6 +123,7 @@ def test_table_fits_and_keeps_the_result(folder, width):
     assert "≤ " in text
 
 
+@pytest.mark.extended  # it takes seconds
 @pytest.mark.parametrize(
     ("stores", "objective", "ks"),
     [

@@ -304,3 +304,16 @@ def test_warning_says_that_the_majoritys_k_has_no_result(folder):
     summary = summary_of(folder, stores, goal([0, 3, 5]))
     assert "k=5" in summary.headline
     assert "k=3" in document_of(folder).warnings[0].cause
+
+
+@pytest.mark.parametrize(
+    ("busy_ks", "bound"), [((), "exact"), ((0,), "at-most"), ((3,), "at-least"), ((0, 3), None)]
+)
+def test_share_of_a_rate_that_the_machine_limited_is_not_exact(folder, busy_ks, bound):
+    written = [
+        row | {"machine": {"busy": 0.97 if row["k"] in busy_ks else 0.3}}
+        for row in rows(goal(), STORES)
+    ]
+    write_run(folder, goal(), written)
+    result = summarise(SearchRun(read_run(folder), goal())).results[1]
+    assert (result.share, result.share_is) == (pytest.approx(0.5, abs=0.03), bound)

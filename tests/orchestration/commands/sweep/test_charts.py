@@ -102,6 +102,7 @@ def test_chart_is_the_same_each_time(make_run, draw):
     assert b"dc:date" not in first
 
 
+@pytest.mark.extended  # it takes seconds
 @pytest.mark.parametrize("draw", [sweep_charts.draw_quorums, sweep_charts.draw_spectrum])
 @pytest.mark.parametrize(
     "rows",

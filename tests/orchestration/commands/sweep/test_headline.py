@@ -2,9 +2,11 @@
 
 import re
 
+import msgspec
 import pytest
 
 from orchestration.commands.sweep.results import summarise
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from tests.orchestration.commands.sweep.statuses import stamped
 from tests.orchestration.report import simulated
 
@@ -43,6 +45,12 @@ def test_sentence_promises_nothing_that_the_engine_does_not(make_run):
     """With WAIT it depends on who is promoted whether a write survives its primary."""
     sentence = said(make_run, simulated.sweep(), engine="valkey")
     assert "the primary and 2 replicas, if the most up-to-date replica is promoted." in sentence
+
+
+def test_existing_cluster_can_have_an_even_number_of_members(make_run):
+    spec = ClusterSpec(engine="etcd", followers=3, location=Attached("http://127.0.0.1:2379"))
+    manifest = {"engine": "etcd", "followers": 3, "clusters": [msgspec.to_builtins(spec)]}
+    assert "(k=2, 4 members)" in said(make_run, simulated.sweep([2]), **manifest)
 
 
 def test_sentence_without_k0_compares_with_the_smallest(make_run):

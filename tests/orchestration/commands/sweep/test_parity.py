@@ -5,7 +5,7 @@ import pytest
 
 from orchestration.commands.sweep.parity import parity_line, parity_table
 from orchestration.commands.sweep.report import document
-from orchestration.commands.sweep.results import summarise
+from orchestration.commands.sweep.results import conclude, summarise
 from orchestration.engines.interface.replica_check import Parity, ReplicaParity, compare
 from tests.orchestration.report import simulated, simulated_custom
 from tests.orchestration.report.media import page, printed
@@ -69,4 +69,6 @@ def test_a_mismatch_after_a_discarded_trial_is_reported(make_run):
     discarded = make_run([checked(FIRST, DIFFERING, THIRD)]).rows
     run = msgspec.structs.replace(make_run([checked(FIRST, SECOND, THIRD)]), set_aside=discarded)
     assert "http://f2 differed from the leader after the discarded trial" in parity_line(run).text
+    code, reason = conclude(summarise(run))
+    assert (code, "discarded trial" in reason) == (1, True)
     assert parity_line(run).tone == "bad"

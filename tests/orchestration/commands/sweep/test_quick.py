@@ -9,6 +9,7 @@ import pytest
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import plan
+from orchestration.runner.measurement import _TrialWaits
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.sweep import faked
 from tests.orchestration.commands.sweep.faked import FakeCluster, good_result, rows, run_sweep
@@ -83,3 +84,12 @@ def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):
     _, run = run_sweep(tmp_path, cluster, lambda _: good_result())
     by_k = {row["k"]: (row["stamp"], row["errors"]) for row in rows(run)}
     assert by_k == {0: ("ok", {}), 1: ("invalid", {"outcome_unknown": 100})}
+
+
+def test_waits_of_the_initial_records_do_not_count():
+    cluster = TimingCluster()
+    waits = _TrialWaits(replace(SCENARIO, workload="ycsb-a"), cluster)
+    cluster.asked += 20
+    waits.note_second()
+    waits.note_second()
+    assert waits.result()[0, 0.0] == 1_000

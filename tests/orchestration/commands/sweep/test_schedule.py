@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import Any
 
+import msgspec
 import numpy as np
 import pytest
 
@@ -53,13 +53,14 @@ class Measured:
         self.done: frozenset[PlannedTrial] = frozenset()
         self.repeats: Counter[PlannedTrial] = Counter()
         self.run_trials: list[PlannedTrial] = []
-        self.kept: list[dict[str, Any]] = []
+        self.kept: list[TrialRow] = []
         self._outcome = outcome
 
     def run(self, trial):
         self.run_trials.append(trial)
         place = {"scenario": "writes", "block": trial.block, "k": trial.k, "followers": 5}
-        return place | {"offered": 1, "parity": {"status": "match"}} | self._outcome(trial)
+        fields = place | {"offered": 1, "parity": {"status": "match"}} | self._outcome(trial)
+        return msgspec.convert(fields, TrialRow)
 
     def keep(self, row):
         self.kept.append(row)
@@ -96,7 +97,7 @@ def test_a_few_distorted_trials_do_not_cost_a_k_its_latencies(trials):
 
     def all_are_ok():
         measured = carried_out(scenario, lambda _: LATE if rng.random() < 0.03 else {})
-        return len(measured.kept) == 6 * trials and all("stamp" not in row for row in measured.kept)
+        return len(measured.kept) == 6 * trials and all(row.status == "ok" for row in measured.kept)
 
     runs = 200
     assert sum(all_are_ok() for _ in range(runs)) >= 0.99 * runs
@@ -127,7 +128,7 @@ def test_a_trial_that_is_distorted_each_time_stays_distorted():
         trial.attempt for trial in measured.run_trials if trial.folder.startswith(bad.folder)
     ]
     assert attempts == [1, 2, 3]
-    assert [row["k"] for row in measured.kept if "stamp" in row] == [bad.k]
+    assert [row.k for row in measured.kept if row.status != "ok"] == [bad.k]
 
 
 def test_a_machine_that_distorts_all_trials_costs_a_fifth_more_time_at_most():

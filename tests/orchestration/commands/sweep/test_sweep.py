@@ -14,6 +14,7 @@ from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError, UsageError
 from orchestration.runner import lifecycle
 from orchestration.runner.outcome import RunOutcome
+from orchestration.runner.output import OutputOptions
 from orchestration.runs.folder import create_run_folder
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import Interrupted
@@ -169,6 +170,29 @@ def test_a_cluster_that_has_changed_does_not_finish_a_run(tmp_path):
     assert "link delays have changed" in outcome.message
     assert manifest(run)["ack"] == "fsync"
     assert len(rows(run)) == 1
+
+
+def test_a_run_is_not_finished_on_another_version_of_its_database(tmp_path):
+    def trial(index):
+        if index == 1:
+            raise Interrupted(2)
+        return good_result()
+
+    _, run = run_sweep(tmp_path, FakeCluster(), trial)
+    (run.path / "manifest.json").write_text(json.dumps(manifest(run) | {"engine_version": "old"}))
+    job = open_run(run.path)
+    outcome = carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
+    assert ("it began on old" in outcome.message, len(rows(run))) == (True, 1)
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_a_moved_run_writes_nothing_around_itself(tmp_path):
+    outcome, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
+    (home := tmp_path / "home").mkdir()
+    (home / "project").mkdir()
+    job = open_run(run.path.rename(home / "project" / "moved"))
+    job.run.conclude(outcome, OutputOptions(is_quiet=True))
+    assert [path.name for path in home.iterdir()] == ["project"]
 
 
 def test_what_a_run_did_not_note_of_its_cluster_has_not_changed(tmp_path):

@@ -97,6 +97,8 @@ def forced(kept, epoch=2):
         ),
         (view(1, "Cuuu"), "kv", "partitioned, so writes fail"),
         (view(0, "Cuuu"), "kv", "will be lost if a follower is promoted"),
+        (view(1, "Cuuu"), "mariadb", "then succeed without waiting for a replica"),
+        (view(1, "Cuuu"), "mariadb", "will be lost if a replica is promoted"),
         (view(1, "kuuu"), "kv", "There is no leader"),
         (view(1, zones="aabc"), "kv", "can be lost in a failure of the leader's whole zone, a"),
         (view(2, zones="aabc"), "kv", "also survives a failure of the leader's whole zone, a"),

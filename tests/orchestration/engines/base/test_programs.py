@@ -131,6 +131,15 @@ def test_a_missing_client_is_reported_with_the_package_that_has_it(tmp_path):
     assert command_to_install("no_such[binary]") in programs.availability(engine).why_not
 
 
+@pytest.mark.parametrize(
+    ("library", "is_installed"),
+    [("msgspec>=0.1", True), ("typing-extensions", True), ("no.such >= 1.0", False)],
+)
+def test_a_client_is_found_by_its_requirement(library, is_installed):
+    """A requirement can have a version, and its name need not be that of a module."""
+    assert (replace(REDIS, library=library).missing_client() == "") == is_installed
+
+
 def test_what_is_nowhere_is_reported_with_all_ways_to_get_it():
     """The system's package, and conda-forge's."""
     wanted = Program("serve-it", package="its-package", conda="its-name")
@@ -145,7 +154,9 @@ def test_what_is_nowhere_is_reported_with_all_ways_to_get_it():
 
 
 @as_root
-def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(tmp_path):
+def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
+    tmp_path, monkeypatch
+):
     """Also where this project lies in a folder that nobody else may enter."""
     closed = tmp_path / "closed"
     program = make_program(closed / "bin" / "serve-it")
@@ -153,8 +164,9 @@ def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
     account = Account(NOBODY, NOBODY)
     killed = subprocess.Popen(["true"])
     killed.wait()
-    left_over = Path(ownership.OPEN_FOLDER) / f"{ownership.PREFIX}{killed.pid}-test"
-    left_over.mkdir()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "getpid", lambda: killed.pid)
+        left_over = ownership.make_home(closed / "data" / "servers", account)
     home = ownership.make_home(closed / "data" / "servers", account)
     assert not left_over.exists()
     try:
@@ -169,6 +181,52 @@ def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
     finally:
         shutil.rmtree(home)
     assert not home.exists()
+
+
+@as_root
+@pytest.mark.parametrize(
+    ("name", "owner", "mode"),
+    [
+        ("20261231", NOBODY, 0o700),
+        ("20261231235959-baseline", NOBODY, 0o700),
+        ("2026-baseline", 0, 0o700),
+        ("2026-baseline", NOBODY, 0o755),
+    ],
+)
+def test_a_users_folder_with_a_similar_name_is_kept(tmp_path, monkeypatch, name, owner, mode):
+    monkeypatch.setattr(ownership, "OPEN_FOLDER", str(tmp_path))
+    monkeypatch.setattr(ownership.psutil, "pid_exists", lambda _: False)
+    (tmp_path / "closed").mkdir(mode=0o700)
+    (folder := tmp_path / f"quorumeter-{name}").mkdir()
+    folder.chmod(mode)
+    os.chown(folder, owner, owner)
+    ownership.make_home(tmp_path / "closed" / "servers", Account(NOBODY, NOBODY))
+    assert folder.exists()
+
+
+@as_root
+@pytest.mark.parametrize("name", ["bin/serve-it", "tools/serve-it"])
+def test_only_the_installation_is_copied_from_a_home_folder(tmp_path, name):
+    closed = tmp_path / "closed"
+    program = make_program(closed / name)
+    needed = {name, "lib/it.so", "share/it/errors.txt"}
+    for other in (needed - {name}) | {".env", "library/lib/notes.txt", "tools/notes.txt"}:
+        (closed / other).parent.mkdir(parents=True, exist_ok=True)
+        (closed / other).touch()
+    closed.chmod(0o700)
+    copy = ownership.make_runnable(program, Account(NOBODY, NOBODY), tmp_path).parents[1]
+    assert {str(path.relative_to(copy)) for path in copy.rglob("*") if path.is_file()} == needed
+    assert copy.stat().st_mode & stat.S_IXOTH
+
+
+def test_a_program_on_a_relative_path_is_found_from_any_folder(tmp_path, monkeypatch):
+    """Servers start in another working directory."""
+    program = make_program(tmp_path / "bin" / "serve-it")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", "bin")
+    found = programs.find_program(Program("serve-it"))
+    monkeypatch.chdir(program.parent)
+    assert found.samefile(program)
 
 
 @as_root

@@ -2,17 +2,20 @@
 # ruff: noqa: FBT003 - commands are lists of JSON values
 
 import errno
+import os
 import socket
 import subprocess
 import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager, suppress
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from orchestration.engines.base.delayed_links import DelayedLinks
-from orchestration.engines.base.relay import Link
+from orchestration.engines.base.relay import Link, _process_at
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from tests.orchestration.clusters import described
@@ -145,7 +148,8 @@ def test_what_goes_to_a_follower_is_delayed_by_its_link_whoever_has_connected(tm
 def test_a_cut_ends_the_connections_that_are_open(tmp_path):
     with links(tmp_path) as relay, leader(b"1") as port:
         (at,) = relay.request("address", 1, port)
-        with socket.create_connection(("127.0.0.1", at), timeout=10) as caller:
+        # The relay first lists all connections of the machine, which can take long under Wine.
+        with socket.create_connection(("127.0.0.1", at), timeout=120) as caller:
             assert caller.recv(1) == b"1"
             relay.request("cut", 1, True)
             assert caller.recv(1) == b""
@@ -174,6 +178,22 @@ def test_connection_that_began_before_a_redirect_does_not_reach_the_old_leader(m
         link.point(port)
         with pytest.raises(ConnectionRefusedError):
             link._connect(follower)
+
+
+def test_caller_is_found_although_windows_fails_to_list_changing_connections(monkeypatch):
+    failures = [RuntimeError("GetExtendedTcpTable failed")] * 2
+
+    def connections(_kind):
+        if failures:
+            raise failures.pop()
+        return [SimpleNamespace(laddr=("127.0.0.1", 5), pid=os.getpid())]
+
+    monkeypatch.setattr(psutil, "net_connections", connections)
+    assert _process_at(5) == psutil.Process()
+    failures += [RuntimeError("GetExtendedTcpTable failed")] * 100
+    # The relay survives this error, and refuses only that connection.
+    with pytest.raises(OSError, match="GetExtendedTcpTable"):
+        _process_at(5)
 
 
 def test_the_overhead_is_measured_without_a_flag_that_windows_rejects(tmp_path, monkeypatch):

@@ -23,6 +23,8 @@ class FakeNodes:
         self.unready_answers = unready_answers
         self.quorum = 2
         self.isolated: set[str] = set()
+        self.disconnected: set[str] = set()
+        self.learners: set[str] = set()
         self.contents = {"theirs": "1"}
         self.wanted: int | None = None
         self.delays = [5.0, 7.0]
@@ -84,6 +86,10 @@ class FakeNodes:
             "learner": False,
         }
         links = {f"http://inner-{f}": {"node_id": f, **link} for f in ("f1", "f2")}
+        for follower in self.disconnected:
+            links[f"http://inner-{follower}"]["connected"] = False
+        for follower in self.learners:
+            links[f"http://inner-{follower}"]["learner"] = True
         body = {"epoch": 1, "last_seq": 0, "stable_seq": 0, "links": links}
         return httpx.Response(200, json=body)
 

@@ -322,3 +322,17 @@ def test_delays_that_are_changed_during_a_run_are_restored():
         assert nodes.delays == [*delay_ms]
     cluster.stop()
     assert nodes.delays == [5.0, 7.0]
+
+
+def test_sweep_sets_no_quorum_that_would_block_the_owners_writes(monkeypatch):
+    monkeypatch.setattr("orchestration.engines.kv.attached.READY_TIMEOUT_S", -1.0)
+    nodes = FakeNodes()
+    nodes.quorum, nodes.disconnected = 0, {"f2"}
+    cluster = attached(LEADER, nodes.control(), planned_quorums=(1, 2))
+    cluster.start()
+    cluster.set_quorum(1)
+    with pytest.raises(ClusterError, match="Cannot set k=2, because writes would block"):
+        cluster.set_quorum(2)
+    assert nodes.quorum == 1
+    cluster.stop()
+    assert nodes.quorum == 0

@@ -1,6 +1,9 @@
 """Control calls: what is known after one that failed."""
 
+import json
+import socket
 import threading
+import traceback
 
 import httpx
 import pytest
@@ -169,3 +172,42 @@ def test_answer_of_anybody_else_is_reported_in_a_message(body):
     told = [why for call in calls if (why := why_not(call))]
     assert len(told) >= 4  # some read no more than what happens to be there
     assert all("http://n" in why for why in told)
+
+
+@pytest.mark.parametrize("token", ["hush\n", "hush\r", "hush "])
+def test_token_that_cannot_be_sent_is_not_shown(token):
+    with socket.create_server(("127.0.0.1", 0)) as server, NodeClient(token=token) as control:
+        url = f"http://127.0.0.1:{server.getsockname()[1]}"
+        with pytest.raises(RefusedError, match="CLUSTER_TOKEN") as told:
+            control.set_quorum(url, 1)
+    assert "hush" not in "".join(traceback.format_exception(told.value))
+
+
+@pytest.mark.parametrize("token", ["hush\xe9", "hush\udce9"], ids=["accent", "undecodable"])
+def test_token_that_is_not_ascii_is_a_wrong_token(token):
+    transport = httpx.MockTransport(lambda _: refusal(401, is_definite=True))
+    with pytest.raises(RefusedError, match="Set CLUSTER_TOKEN"):
+        NodeClient(token=token, transport=transport).status("http://n")
+
+
+@pytest.mark.parametrize("limit", [0, 1, 7])
+def test_keys_are_deleted_within_the_batch_limit_of_the_node(limit):
+    keys, deleted = [f"k{number}" for number in range(30)], []
+
+    def answer(request):
+        operations = json.loads(request.content)["operations"]
+        if len(operations) > limit:
+            return httpx.Response(413, json={"error": {"code": "too_large", "message": "Less."}})
+        deleted.extend(operation["key"] for operation in operations)
+        return httpx.Response(200, json={})
+
+    control = NodeClient(transport=httpx.MockTransport(answer))
+    assert bool(why_not(lambda url: control.delete_all(url, keys))) == (limit == 0)
+    assert deleted == (keys if limit else [])
+
+
+@pytest.mark.parametrize(("other", "ack"), [(None, "fsync"), (True, "fsync"), (False, "mixed")])
+def test_follower_that_the_leader_has_never_seen_has_no_acknowledgment_level(other, ack):
+    body = {"durable": True, "links": {"f1": {"durable": True}, "f2": {"durable": other}}}
+    control = NodeClient(transport=httpx.MockTransport(lambda _: httpx.Response(200, json=body)))
+    assert control.ack("http://n") == ack

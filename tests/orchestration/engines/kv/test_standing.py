@@ -18,6 +18,7 @@ from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 from orchestration.system.terminal import one_line
 from tests.cluster.nodes import wait_until
+from tests.orchestration.engines.kv.fake_nodes import FakeNodes
 
 LEADER, FOLLOWER, DEAD = "http://leader", "http://reached", "http://dead"
 # No process has this pid: it is beyond what any system gives out.
@@ -130,6 +131,16 @@ def test_status_with_a_dead_node_is_unknown(monkeypatch, capsys):
     assert "k=1 of 2 followers" in told.out
     assert "unreachable" in told.out
     assert "The leader's link to f2 (http://dead) is down." in told.err
+
+
+def test_status_with_a_learner_is_unknown(monkeypatch, capsys):
+    nodes = FakeNodes()
+    nodes.learners = {"f2"}
+    monkeypatch.setattr(NodeClient, "from_environment", nodes.control)
+    assert status_command.status(LEADER, is_json=True) == 2
+    told = capsys.readouterr()
+    assert json.loads(told.out)["nodes"][2]["learner"]
+    assert "does not count toward k yet" in told.err
 
 
 def test_status_without_a_leader_shows_who_is_left(monkeypatch, state, capsys):
@@ -385,3 +396,17 @@ def test_background_cluster_is_found_at_its_new_leader_after_a_failover(state):
     )
     assert target.leader_url == FOLLOWER
     assert target.follower_urls == {"http://inside:1": LEADER}
+
+
+def test_a_description_includes_the_delays_of_single_links():
+    def with_slow_link(request):
+        body = answer(request).json()
+        if request.url.path == "/admin/delays":
+            body["links"] = {"http://known": {"delay_ms": [[0, 40], [1, 50]]}}
+        return httpx.Response(200, json=body)
+
+    document = description.describe_target(
+        description.Target(LEADER, {"http://known": FOLLOWER}),
+        NodeClient(transport=httpx.MockTransport(with_slow_link)),
+    )
+    assert document["delay_ms"] == [0, 50]

@@ -94,7 +94,7 @@ def test_only_an_explicit_mode_weakens_that_of_the_option_file(option_file, line
         ("mysql://db1?ssl-key=me.key", "Add ssl-cert=FILE"),
         ("mysql://db1?tls=true", "tls is not supported. Configure TLS with ssl-mode"),
         ("jdbc:mysql://db1?trustCertificateKeyStoreUrl=file:a.jks", "with PEM files"),
-        ("mysql://db1?socketTimeout=3", "socketTimeout is not supported"),
+        ("mysql://db1?autoReconnect=true", "autoReconnect is not supported"),
         ("mysql://db1?charset=latin1", "only as charset=utf8mb4"),
         ("mysql://db1?socket=/run/a.sock", "both a socket and a remote host"),
         (f"mysql://db1:{MARKER}", "invalid host or port"),
@@ -204,6 +204,9 @@ def test_driver_refuses_what_it_would_not_honor(url):
 def test_unsupported_tls_option_of_the_file_does_not_matter_unless_tls_is_asked_for(option_file):
     option_file.write_text("[client]\ntls-version=TLSv1.3")
     assert server("mysql://db1").mode == TlsMode.PREFERRED
+    assert server("mysql://db1?ssl-mode=PREFERRED").mode == TlsMode.PREFERRED
+    with pytest.raises(UsageError, match="sets tls-version"):
+        server("mysql://db1?ssl-mode=REQUIRED")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -213,3 +216,12 @@ def test_password_files_can_come_from_powershell(option_file, tmp_path, encoding
     (path := tmp_path / "password").touch(mode=0o600)
     path.write_bytes("sécret\r\n".encode(encoding))
     assert password_of(spec) == password_of(spec, path) == "sécret"
+
+
+def test_servers_at_two_sockets_are_two_clusters():
+    engine = engines_of("mysql://app@localhost")[0]
+    first, again, other = (
+        engine.cluster_address(f"mysql://app@localhost?{query}")
+        for query in ("socket=/run/a", "unix_socket=%2Frun%2Fa", "socket=/run/b")
+    )
+    assert first == again != other

@@ -1,5 +1,8 @@
 """The choices of Patroni's runbook. tests/journeys runs its steps on real clusters."""
 
+import subprocess
+import sys
+
 import pytest
 
 from orchestration.engines.interface.revealed import Revealed
@@ -55,3 +58,27 @@ def test_reading_of_a_released_version_has_only_k():
     runbook = runbook_for(Revealed(manager="patroni", quorum=0, followers=2))
     assert runbook.now == "Commits wait for no standby."
     assert "show-config" in runbook.configuration[0].code
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="the steps need a POSIX shell")
+@pytest.mark.parametrize(
+    ("saved", "restored"),
+    [
+        ("", ""),
+        ("    synchronous_standby_names: '*'\n", "'*'"),
+        ("    synchronous_standby_names: ANY 1 (db2,\n      db3)\n", "ANY 1 (db2, db3)"),
+    ],
+    ids=["none", "quoted", "folded"],
+)
+def test_k_0_removes_the_owners_list_and_the_undo_restores_it(tmp_path, saved, restored):
+    """Without its synchronous mode, Patroni applies that list."""
+    readings = (reading("ANY 1 (db2, db3)", "db2", "db3"),)
+    runbook = runbook_of(
+        Policy(engine=PATRONI, k=0, followers=2, ack="fsync", is_existing=True, readings=readings)
+    )
+    assert "-p synchronous_standby_names=null" in runbook.configuration[-1].code
+    config = f"postgresql:\n  parameters:\n{saved}    work_mem: 8MB\nttl: 30\n"
+    (tmp_path / "patroni-before-k0.yml").write_text(config, encoding="utf-8")
+    script = f"patronictl() {{ printf '%s\\n' \"$@\"; }}\n{runbook.rollback[0].code}"
+    words = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, text=True).splitlines()
+    assert f"synchronous_standby_names={restored}" in words

@@ -2,10 +2,13 @@
 
 import pytest
 
+from orchestration.commands.advise.policy import recommended_ack
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.target import engine_of, parse_target
+from orchestration.engines.valkey import REDIS
 from orchestration.engines.valkey.address import SentinelAddress
 from orchestration.errors import UsageError
+from orchestration.findings.wording import ack_meaning
 from tests.orchestration.clusters import cluster_of
 
 
@@ -63,7 +66,38 @@ def test_word_before_the_at_sign_is_not_repeated_because_it_may_be_the_password(
     assert "hunter2" not in str(refusal.value)
 
 
+@pytest.mark.parametrize(
+    ("address", "database"),
+    [
+        ("redis://a", 15),
+        ("redis://a/0", 0),
+        ("redis://a/3?wait=aof", 3),
+        ("redis+sentinel://a/main", 15),
+        ("redis+sentinel://a/main/3", 3),
+    ],
+)
+def test_follower_is_read_in_the_database_of_the_primary(address, database):
+    cluster = cluster_of("redis", url=address, follower_urls=("redis://b", "redis://c/7"))
+    assert [*cluster.follower_urls] == [f"redis://b/{database}", "redis://c/7"]
+
+
+def test_follower_in_another_database_is_named_before_the_run():
+    followers = ("redis://b", "redis://c/0", "redis://d/15")
+    cluster = cluster_of("redis", url="redis://a", follower_urls=followers)
+    (caveat,) = (text for text in cluster.caveats() if "another database" in text)
+    assert caveat.startswith("redis://c/0 ")
+
+
 def test_follower_must_be_one_server():
     request = ClusterRequest(attach_url="redis://a", follower_urls=("redis+sentinel://a/main",))
     with pytest.raises(UsageError, match="--follower must be the URL of one replica"):
         request.to_spec()
+
+
+def test_existing_redis_is_described_by_the_command_that_its_address_selects():
+    ack = cluster_of("redis", url="redis://127.0.0.1:1?wait=aof").ack()
+    assert REDIS.client_setting(1, ack) == "WAITAOF 1 1"
+    assert "(WAITAOF 1 k)" in ack_meaning(ack, "redis")
+    assert recommended_ack(REDIS, ack, k=1, followers=2) == "waitaof"
+    with pytest.raises(UsageError, match="--ack must be memory or fsync"):
+        ClusterRequest(engine="redis", acks=("waitaof",)).to_spec()

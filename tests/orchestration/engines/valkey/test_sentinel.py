@@ -66,9 +66,11 @@ class Deployment:
 
     def replicates(self, primary, replica):
         with suppress(ClusterError):
-            return self.ask(primary, "ROLE")[0] == b"master" and self.ask(replica, "ROLE")[3:4] == [
-                b"connected"
-            ]
+            return (
+                self.ask(primary, "ROLE")[0] == b"master"
+                and self.ask(replica, "ROLE")[3:4] == [b"connected"]
+                and b"state=online" in self.ask(primary, "INFO", "replication")
+            )
         return False
 
 

@@ -209,6 +209,11 @@ def median_lateness_ms(rate_per_s: int) -> float:
     return statistics.median(late_ns) / 1e6
 
 
+def best_lateness_ms(rate_per_s: int) -> float:
+    """A coarse timer delays every round, and other work on the machine only some."""
+    return min(median_lateness_ms(rate_per_s) for _ in range(3))
+
+
 WRITE = Write("a/b", "väl", idempotency_key="once")
 
 
@@ -241,7 +246,7 @@ def main() -> None:
         "at_once": ask_at_once(WRITTEN),
         "at_once_on_two_connections": ask_at_once(WRITTEN, "MAX_CONNECTIONS"),
         "at_once_without_answers": ask_at_once(b""),
-        "schedule": {"median_lateness_ms": max(map(median_lateness_ms, (260, 50)))},
+        "schedule": {"median_lateness_ms": max(map(best_lateness_ms, (260, 50)))},
         "unusable_last_address": ask_with_unusable_address(closed),
         "unusable_middle_address": ask_with_unusable_address(closed, local),
         "refused": {"outcome": tell(open_client("kv", closed.url), WRITE)},

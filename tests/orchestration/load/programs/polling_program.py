@@ -117,10 +117,24 @@ def read_late() -> dict[str, Any]:
     }
 
 
+def overtakes() -> bool:
+    """Whether a new request gets the connection for which a worker waits."""
+    driver = Echo("leader")
+    taken = [driver.take() for _ in range(POOL)]
+    worker = gevent.spawn(driver.take)
+    gevent.sleep(0)
+    driver.ask_on(taken[0], Read("a"))
+    has_overtaken = driver.take_idle() is not None
+    worker.kill()
+    driver.close()
+    return has_overtaken
+
+
 if __name__ == "__main__":
     results = {
         "backlog": run([Read(str(number)) for number in range(10)]),
         "late": read_late(),
+        "overtakes": overtakes(),
         "parts": run([Read("in parts")]),
         "series": run([series]),
         "lost": run([Read("hang up"), Read("stay silent"), Read("a"), Read("b")]),

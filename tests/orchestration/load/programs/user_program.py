@@ -5,6 +5,7 @@ A program of its own since gevent and Locust must stay out of pytest's process.
 
 from __future__ import annotations
 
+import itertools
 import json
 import socket
 import sys
@@ -16,7 +17,8 @@ from gevent.pywsgi import WSGIServer
 from locust.env import Environment
 
 from orchestration.load.contract.plan import LoadPlan, Share
-from orchestration.load.contract.workload import MAX_SCAN_KEYS, key_name
+from orchestration.load.contract.workload import MAX_SCAN_KEYS, key_name, value_maker
+from orchestration.load.drivers.base import Write
 from orchestration.load.measuring.run import Run, load_records
 from orchestration.load.sending.client import NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.sending.sockets import open_client
@@ -175,7 +177,55 @@ def told_of_a_mistake(*, closed: bool) -> str:
     return repr(reported.get(timeout=10))
 
 
+def loaded_after_a_load(numbers: Iterable[int]) -> bool:
+    """Whether records are written to a store in which an earlier load has written these keys."""
+    plan = LoadPlan(record_count=KEYS)
+    value_of = value_maker(plan, stream=0)
+    store = FakeStore(**{key_name(number): value_of() for number in numbers})
+    return load_records(open_client("kv", store.url), plan)
+
+
+def offered_after(change: Callable[[Run], object], plan: LoadPlan) -> int:
+    """How many requests an open loop offers, if this is called when it makes its second."""
+    done: AsyncResult = AsyncResult()
+    run = Run(
+        plan=plan,
+        share=Share(),
+        client=open_client("kv", FakeStore().url),
+        on_second=lambda *_: None,
+        on_done=done.set,
+    )
+    numbers = itertools.count()
+
+    def next_request() -> Request:
+        if next(numbers) == 1:
+            change(run)
+        return Request("write", Write("key", "value"))
+
+    user = gevent.spawn(run.take_part, next_request, closed=False)
+    error = done.get(timeout=60)
+    user.kill()
+    return -1 if error or (result := run.close()) is None else result.offered
+
+
+def join_in_closed_loop(run: Run) -> None:
+    gevent.spawn(run.take_part, lambda: Request("write", Write("key", "value")), closed=True)
+
+
+def wait_after_a_failover() -> list[str]:
+    """The command after each write to Valkey's next primary, at a write quorum of 1."""
+    client: Any = open_client("valkey", "valkey://127.0.0.1:7000")
+    client.ask = lambda _: (b"master", 0, [[b"127.0.0.1", b"7001", b"0"]])
+    client.prepare(1)
+    client.lead("valkey://127.0.0.1:7001")
+    exchange = Exchange(Request("write", Write("key", "value")), 0)
+    client.make_ready(exchange)
+    words: list[str] = exchange.node.protocol.connection().send(exchange.ready).decode().split()
+    return words[-5:-2:2]
+
+
 def main() -> None:
+    five = LoadPlan(rate_per_s=100, warmup_s=0, total_requests=5)
     right, short, long = "v" * SIZE, "v" * (SIZE - 1), "v" * (SIZE + 6)
     outcomes = {
         "loads": {
@@ -192,6 +242,10 @@ def main() -> None:
         "readable_after_a_drop": readable_after_a_drop(),
         "asked_for_followers": asked_for_followers(),
         "mistakes": [told_of_a_mistake(closed=closed) for closed in (True, False)],
+        "loads_after_a_load": [loaded_after_a_load(keys) for keys in ((0, KEYS - 1), range(KEYS))],
+        "offered_after_a_new_rate": offered_after(lambda run: run.change_rate(200), five),
+        "offered_with_a_closed_user": offered_after(join_in_closed_loop, five),
+        "wait_after_a_failover": wait_after_a_failover(),
         "copied_by_calls": copied_by_calls(),
     }
     json.dump(outcomes, sys.stdout)

@@ -1,0 +1,117 @@
+"""Prints the long checks for a run of CI: ``choose_checks.py [all]``, in the repository.
+
+All of them together take hours. Those that cover the most changed lines come first, and the others
+take turns in the time that remains. The same commit always gets the same checks.
+"""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from fnmatch import fnmatchcase
+from typing import Final, NamedTuple
+
+MINUTES: Final = 10
+# Without CI_BASE, the change consists of the commits of so many hours before the last one.
+CHANGE_HOURS: Final = 4
+
+
+class Check(NamedTuple):
+    """``name`` is for ``check`` in .ci/run. It covers the paths that contain one of the words."""
+
+    name: str
+    minutes: int
+    words: str
+
+
+_MEMO: Final = "commands/advise runbook tests/journeys"
+_MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
+_POOLS: Final = "tests/pools pools.md"
+_REHEARSAL: Final = "rehears pooled_app base/dump"
+CHECKS: Final = (
+    Check("gallery", 4, "gallery known_failures commands/chaos"),
+    Check("simulate", 3, "kv_app/core kv_app/roles kv_app/repl tests/simulation"),
+    Check("every_engine", 4, "orchestration/engines/*/local.py commands/engines load/drivers"),
+    Check("power", 3, "kv_app/storage campaigns/power"),
+    Check("oldest_packages", 3, "pyproject.toml"),
+    Check("failovers", 3, "kv_app/failover campaigns/failovers"),
+    Check("kills", 2, "kv_app/storage kv_app/replica/ campaigns/kills"),
+    Check("truth", 4, "load/measuring load/sending trials/audit tests/truth"),
+    Check("catchup", 3, "kv_app/replication campaigns/catchup"),
+    Check("fuzz", 3, "kv_app/api kv_app/server campaigns/fuzz"),
+    Check("bench", 4, "tests/bench"),
+    Check("extended_drills", 10, "commands/drill probe.py tests/cluster/drill"),
+    Check("extended_faults", 6, "chaos guarantees engines/base engines/interface test_plugin"),
+    Check("drills", 3, "commands/drill postgres/probe campaigns/drills"),
+    Check("patroni_drills", 4, "commands/drill campaigns/patroni"),
+    Check("hosts:test_drills", 7, "commands/drill probe.py tests/hosts"),
+    Check("hosts:test_workers", 7, "worker commands/saturate tests/hosts"),
+    Check("journeys:patroni_two", 5, f"{_MEMO} engines/patroni"),
+    Check("journeys:patroni_three", 5, f"{_MEMO} engines/patroni"),
+    Check("journeys:test_patroni", 7, "engines/patroni crash.sh tests/journeys"),
+    Check("journeys:mysql", 5, f"{_MEMO} engines/mysql"),
+    Check("journeys:mongodb", 5, f"{_MEMO} engines/mongodb"),
+    Check("journeys:redis_sentinel", 5, f"{_MEMO} engines/valkey"),
+    Check("pools:SQLAlchemy", 4, _POOLS),
+    Check("pools:Django", 4, _POOLS),
+    Check("pools:psycopg]", 4, _POOLS),  # without the bracket, -k would also select psycopg2
+    Check("pools:node-postgres", 4, _POOLS),
+    Check("pools:HikariCP", 4, f"{_POOLS} hikaricp"),
+    Check("pools:psycopg2", 4, _POOLS),
+    Check("pools:asyncpg", 4, _POOLS),
+    Check("pools:Knex", 4, _POOLS),
+    Check("pools:TypeORM", 4, _POOLS),
+    Check("pools:PyMySQL", 4, _POOLS),
+    Check("pools:mysql2", 4, _POOLS),
+    Check("pools:PgBouncer", 5, _POOLS),
+    Check("pools:test_guide", 6, "guides/rehearsal examples/shop test_guide"),
+    Check("pools:test_every_snippet", 1, _POOLS),
+    Check("rehearsals:test_faults", 12, _REHEARSAL),
+    Check("rehearsals:test_writes", 8, _REHEARSAL),
+    Check("members:test_members", 17, _MEMBERS),
+    Check("packaging", 10, "pyproject.toml requirements/ tests/packaging .github"),
+    Check("containers", 10, "Dockerfile compose requirements/"),
+    Check("wine_full", 20, "orchestration/system windows- tests/platforms"),
+)
+
+
+def choose(changed_lines: Mapping[str, int], turn: int) -> Iterator[Check]:
+    """The first check runs however long it takes."""
+
+    def covered_lines(check: Check) -> int:
+        patterns = [f"*{word}*" for word in check.words.split()]
+        return sum(
+            lines
+            for path, lines in changed_lines.items()
+            if any(fnmatchcase(path, pattern) for pattern in patterns)
+        )
+
+    start = turn % len(CHECKS)
+    first, *others = sorted((*CHECKS[start:], *CHECKS[:start]), key=covered_lines, reverse=True)
+    yield first
+    minutes_left = MINUTES - first.minutes
+    for check in others:
+        if check.minutes <= minutes_left:
+            minutes_left -= check.minutes
+            yield check
+
+
+def _git(*arguments: str) -> str:
+    return subprocess.check_output(["git", *arguments], text=True).strip()  # noqa: S603, S607
+
+
+def _changed_lines() -> dict[str, int]:
+    start_s = int(_git("log", "-1", "--format=%ct")) - 3_600 * CHANGE_HOURS
+    base = os.environ.get("CI_BASE") or _git("rev-list", "-1", f"--before=@{start_s}", "HEAD")
+    changes = _git("diff", "--numstat", "--no-renames", base or "HEAD", "HEAD").splitlines()
+    return {
+        path: int(added) + int(removed)
+        for added, removed, path in (change.split("\t") for change in changes)
+        if added.isdecimal()  # it is not for a binary file
+    }
+
+
+if __name__ == "__main__":
+    turn = int(_git("rev-parse", "HEAD")[:6], 16)
+    chosen = CHECKS if sys.argv[1:] == ["all"] else choose(_changed_lines(), turn)
+    print(*(check.name for check in chosen))  # noqa: T201 - its result

@@ -1,0 +1,96 @@
+"""What the runs observed that is not a quantity, and therefore not an `Observation`; pure.
+
+For example, "a failover lowered k" has no interval. Decisions read these facts and the
+observations, and never the results of a run.
+"""
+
+from typing import NamedTuple
+
+from orchestration.commands.advise.cost import is_cost_known
+from orchestration.commands.advise.selection import Subject
+from orchestration.commands.advise.summary import Advice, Option
+from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.findings.waiting import Doubt, doubt_about_wait
+
+
+class Coverage(NamedTuple):
+    """The facts about all k of one engine.
+
+    Attributes:
+        doubt: why the writes of the sweep may not have waited for the quorum.
+    """
+
+    has_chaos: bool
+    has_only_drills: bool
+    doubt: Doubt | None
+
+
+class Problem(NamedTuple):
+    """A consistency check of a chaos run that failed, or that could not be made."""
+
+    why: str
+    is_violation: bool
+
+
+class Facts(NamedTuple):
+    """The facts about one k.
+
+    Attributes:
+        is_measured: whether a sweep, an estimate or a drill has this k.
+        has_too_few_faults: whether most faults of chaos came when no write could be lost.
+        has_lost_after_failover: whether a failover ended this k, and a later one then lost writes.
+        has_skipped_loss: whether a skipped run lost writes, at any k.
+        is_recovered: whether the application recovered in every drill and rehearsal, at any k.
+    """
+
+    is_measured: bool
+    is_cost_known: bool
+    blocks_commits: bool
+    has_too_few_faults: bool
+    problem: Problem | None
+    is_lowered_by_failover: bool
+    has_lost_after_failover: bool
+    has_skipped_loss: bool
+    is_recovered: bool
+
+
+def coverage_of(subject: Subject) -> Coverage:
+    return Coverage(
+        has_chaos=bool(subject.chaos),
+        has_only_drills=bool(subject.drills) and not subject.cost,
+        doubt=doubt_about_wait(subject.sweep.rows) if subject.sweep else None,
+    )
+
+
+def facts_of(option: Option, advice: Advice) -> Facts:
+    return Facts(
+        is_measured=bool(option.latency or option.estimated or option.drills),
+        is_cost_known=is_cost_known(option, advice),
+        blocks_commits=option.estimated is not None and option.estimated.hangs,
+        has_too_few_faults=option.outcome is not None and option.outcome.has_too_few_faults,
+        problem=_problem_of(option.outcome),
+        is_lowered_by_failover=any(drill.lowers_k for drill in option.drills),
+        has_lost_after_failover=any(drill.lost_at_lower_k for drill in option.drills),
+        has_skipped_loss=option.engine in advice.skipped_losses,
+        is_recovered=_is_recovered(option.engine, advice),
+    )
+
+
+def _problem_of(outcome: QuorumOutcome | None) -> Problem | None:
+    if outcome is None or outcome.verdict == "valid" or has_only_stale_reads(outcome):
+        return None
+    return Problem("; ".join(outcome.why), is_violation=outcome.verdict == "violated")
+
+
+def has_only_stale_reads(outcome: QuorumOutcome) -> bool:
+    """Whether stale reads are the only violation, where linearizability is not guaranteed."""
+    return (
+        outcome.history == "violated" and outcome.model != "linearizable" and len(outcome.why) == 1
+    )
+
+
+def _is_recovered(engine: str, advice: Advice) -> bool:
+    if any(fault.has_failed for fault in advice.rehearsed.get(engine, ())):
+        return False
+    cluster = advice.existing.get(engine)
+    return cluster is None or all(drill.is_recovered for drill in cluster.drills)

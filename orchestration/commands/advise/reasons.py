@@ -1,0 +1,160 @@
+"""Words why a write quorum does not meet a requirement, and which run would decide it; pure.
+
+These clauses draw on the results of the runs. No answer depends on them.
+"""
+
+import math
+from collections.abc import Iterator
+from typing import Final, cast
+
+from msgspec.structs import replace
+
+from orchestration.analysis.stats import CONFIDENCE
+from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.advise.evidence import (
+    APP_DOWNTIME,
+    DOWNTIMES,
+    LATENCIES,
+    LOSS_EVENTS,
+    LOST,
+    RATE,
+    Ending,
+    Figure,
+    Observation,
+    Source,
+)
+from orchestration.commands.advise.next_command import NextRuns
+from orchestration.commands.advise.policy import k_with_same_cost, option_with_same_cost
+from orchestration.commands.advise.summary import Advice, Option, Sustained
+from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.commands.drill import sentences
+from orchestration.commands.saturate.results import rate_in_words
+from orchestration.config.requirements import Requirement
+from orchestration.report.markup import code
+from orchestration.report.sections import shortened
+from orchestration.text import count, estimated, fixed, latency_decimals, seconds_span, span
+
+K0_RISK: Final = "any failover can lose data, depending on replication lag"
+
+
+def figure_in_words(quantity: str, figure: Figure) -> str:
+    """Return "12.1 to 13.0 ms for `POST /orders`", "at least 110.0 s" or "0"."""
+    least, most = figure.interval
+    ends = [least] if math.isinf(most) else [least, most]
+    if quantity in DOWNTIMES:
+        text = seconds_span([end / MS_PER_S for end in ends])
+    elif quantity in LATENCIES:
+        text = span(fixed(end, latency_decimals(ends)) for end in ends)
+        request = figure.observations[0].subject
+        text += f" ms for {code(shortened(request))}" if request else " ms"
+    elif quantity == RATE:
+        text = f"{rate_in_words(least)}/s"
+    elif quantity == LOSS_EVENTS:
+        text = span(map(estimated, ends))
+    else:
+        text = fixed(least, 0)
+    return f"at least {text}" if math.isinf(most) else text
+
+
+def delay_in_words(delay: Observation) -> str:
+    duration_s = (delay.most or delay.least) / MS_PER_S
+    return sentences.delay_in_words(delay.quantity, duration_s, is_over=delay.most is not None)
+
+
+class Reasons:
+    def __init__(self, option: Option, advice: Advice, next_runs: NextRuns) -> None:
+        self._option, self._advice, self._next_runs = option, advice, next_runs
+
+    def not_swept(self) -> str:
+        return self._next_runs.for_latency(None)
+
+    def not_tested(self) -> str:
+        return self._next_runs.for_failovers(self._option.k)
+
+    def too_few_failovers(self, missing: int) -> str:
+        outcome = cast("QuorumOutcome", self._option.outcome)
+        return (
+            f"no write was lost, but the test had only {count(outcome.faults, 'failover')}; "
+            f"add more with {resume_command(self._option.folder, _kills_for(missing, outcome))}"
+        )
+
+    @property
+    def _measured(self) -> Option:
+        """The option whose latency and throughput apply."""
+        k = k_with_same_cost(self._option, self._advice)
+        unmeasured = replace(self._option, k=k, latency=None, sustained=None)
+        return option_with_same_cost(self._option, self._advice) or unmeasured
+
+    def describe(self, quantity: str, figure: Figure) -> str:
+        if quantity == RATE and self._measured.sustained:
+            return _describe_rate(self._measured.sustained, figure)
+        if quantity in LATENCIES and math.isinf(figure.interval.most):
+            return "a single trial has no confidence interval"
+        noun = "guarantee" if figure.source is Source.GUARANTEE else "result"
+        return f"the {noun} is {figure_in_words(quantity, figure)}"
+
+    def how_to_measure(self, requirement: Requirement) -> str:
+        quantity, measured, next_runs = requirement.quantity, self._measured, self._next_runs
+        if quantity in LATENCIES:
+            return next_runs.for_latency(measured.latency, quantity)
+        if quantity == RATE:
+            sustained = measured.sustained
+            why = f"not known, because {sustained.why}" if sustained else "not measured"
+            return "; ".join(filter(None, [why, next_runs.for_rate(measured.k, requirement.limit)]))
+        if quantity == APP_DOWNTIME:
+            return "not measured on your cluster; drill this k with a locustfile (`-f`)"
+        if quantity == LOST and self._option.k == 0:
+            return K0_RISK
+        if self._option.engine in self._advice.existing and quantity != LOSS_EVENTS:
+            return "not measured on your cluster; run `quorumeter drill` with this k"
+        return self.not_tested()
+
+    def how_to_decide(self, requirement: Requirement, figure: Figure) -> Iterator[str]:
+        """Yield why the limit lies within the figure, or which run would narrow it."""
+        option, measured, next_runs = self._option, self._measured, self._next_runs
+        quantity = requirement.quantity
+        outcome = option.outcome
+        if quantity in LATENCIES and measured.latency:
+            yield next_runs.for_narrower_interval(measured.latency)
+        elif quantity == RATE:
+            yield next_runs.for_rate(measured.k, requirement.limit)
+        elif Ending.SPLIT_BRAIN in figure.endings:
+            yield "a split brain has no measurable downtime"
+        elif figure.endings == {Ending.SAME_SERVER}:
+            yield "no drill caused a failover"
+        elif quantity == LOSS_EVENTS and outcome:
+            needed = _faults_needed(requirement.limit, self._advice.conditions.failures_per_year)
+            if outcome.has_too_few_faults:
+                yield next_runs.for_failovers(option.k)
+            elif option.k == 0:
+                yield f"at k=0 {K0_RISK}"
+            elif (missing_failovers := needed - outcome.faults) > 0 and not outcome.losing:
+                failovers = count(missing_failovers, "more failover")
+                command = resume_command(option.folder, _kills_for(missing_failovers, outcome))
+                yield (f"{failovers} without data loss would meet it, so run {command}")
+
+
+def _describe_rate(sustained: Sustained, figure: Figure) -> str:
+    if sustained.found == "none":
+        missed = rate_in_words(sustained.next_rate)
+        return f"the SLO {sustained.objective} was missed even at {missed}/s"
+    why = "the machine was the limit" if sustained.limited_by == "machine" else sustained.why
+    rate = figure_in_words(RATE, figure)
+    return f"the maximum throughput with {sustained.objective} is {rate}; {why}"
+
+
+def resume_command(folder: str, failovers: int) -> str:
+    """Return the command that extends a chaos run; the folder is quoted already."""
+    return code(f"quorumeter chaos --resume {folder} --kills {failovers}")
+
+
+def _kills_for(failovers: int, outcome: QuorumOutcome) -> int:
+    """Return how many faults give so many that count, with a margin of two standard deviations."""
+    share = outcome.counted_share
+    return math.ceil((failovers + 2 * math.sqrt(failovers * (1 - share))) / share)
+
+
+def _faults_needed(limit: float, failures_per_year: float) -> int:
+    """Return how many failovers without data loss bound the yearly loss events at ``limit``."""
+    share = limit / failures_per_year if failures_per_year else 1.0
+    return math.ceil(math.log(1 - CONFIDENCE) / math.log(1 - share)) if 0 < share < 1 else 0

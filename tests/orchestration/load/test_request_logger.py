@@ -1,0 +1,36 @@
+"""The log of an application's requests during a drill."""
+
+import json
+import subprocess
+import sys
+
+from orchestration.load.contract.request_log import FILE_NAME
+
+# Locust patches the standard library, so it needs a process of its own.
+PROGRAM = """
+import locust, pathlib, sys
+from locust.clients import HttpSession
+from locust.contrib.fasthttp import FastHttpSession
+from orchestration.load.integration.request_logger import RequestLogger
+from orchestration.load.measuring.observer import track_requests
+
+logger, event = RequestLogger(pathlib.Path(sys.argv[1]), 0, print), locust.events.request
+event.add_listener(lambda name, response=None, **_: logger.record(name, 1, None, response))
+for session in (HttpSession, FastHttpSession):
+    session.request = track_requests(session.request)
+    client = session(base_url="http://127.0.0.1:1", request_event=event, user=None)
+    client.post("/", name="plain")
+    with client.post("/", name=session.__name__, catch_response=True) as response:
+        response.success()
+event.fire(name="own client", response="a reply")
+with event.measure("POST", "measured") as details:
+    details["response"] = "a reply"
+logger.close()
+"""
+
+
+def test_only_a_request_with_catch_response_counts_as_checked(tmp_path):
+    subprocess.run([sys.executable, "-c", PROGRAM, tmp_path], timeout=300, check=True)
+    lines = map(json.loads, (tmp_path / FILE_NAME).read_bytes().splitlines())
+    checked = [line["name"] for line in lines if line.get("is_checked")]
+    assert checked == ["HttpSession", "FastHttpSession"]
