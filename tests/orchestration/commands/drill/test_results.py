@@ -1,7 +1,8 @@
 """The summary of a drill agrees with the script that the simulated database followed."""
 
 import re
-import tracemalloc
+import subprocess
+import sys
 from collections import Counter
 from dataclasses import replace
 
@@ -311,15 +312,7 @@ def test_numbers_on_reads(summary_of, reads, numbers):
 
 
 def test_memory_does_not_grow_with_the_number_of_writes(tmp_path):
-    def peak_bytes(steady_s):
-        simulation = Simulation([Incident(lost_s=steady_s, steady_s=steady_s)], warmup_s=steady_s)
-        run = simulation.save(tmp_path)
-        tracemalloc.start()
-        try:
-            assert summarise(run).lost == 20 * steady_s
-            return tracemalloc.get_traced_memory()[1]
-        finally:
-            tracemalloc.stop()
-
-    peak_bytes(1)  # fills caches
-    assert peak_bytes(239) - peak_bytes(59) < 40 * (239 - 59)
+    program = (sys.executable, "-m", "tests.orchestration.commands.drill.peak_memory")
+    output = subprocess.check_output([*program, str(tmp_path), "59", "239"], text=True)
+    short_bytes, long_bytes = map(int, output.split())
+    assert long_bytes - short_bytes < 40 * (239 - 59)

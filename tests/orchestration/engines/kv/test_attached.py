@@ -2,11 +2,13 @@
 
 import os
 import time
+from contextlib import ExitStack
 
 import httpx
 import pytest
 
 from orchestration.analysis.links import same_links
+from orchestration.engines.base.record import repeating
 from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
@@ -18,6 +20,20 @@ from tests.orchestration.engines.kv.fake_nodes import LEADER, FakeNodes, attache
 def _notes(tmp_path, monkeypatch):
     """Keep one test from restoring what another left behind."""
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
+
+
+@pytest.fixture(autouse=True)
+def _renewals_end_with_the_test(monkeypatch):
+    """A cluster that is never stopped would keep renewing its claim during all later tests."""
+    with ExitStack() as renewals:
+
+        def start_renewal(call, at_end):
+            renewal = renewals.enter_context(ExitStack())
+            renewal.enter_context(repeating(call, at_end))
+            return renewal
+
+        monkeypatch.setattr("orchestration.engines.base.changes.repeating", start_renewal)
+        yield
 
 
 def test_followers_are_those_that_the_leader_knows():
