@@ -224,10 +224,13 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             check_login(address, context.secret)
         self._sentinels = SentinelAddress.parse(url)
         if self._sentinels is None:
-            url = _with_database(url, str(DATABASE))
+            url = url if _database_of(url) else _with_database(url, str(DATABASE))
         elif not self._sentinels.database:
             self._sentinels = self._sentinels._replace(database=str(DATABASE))
-        database = self._sentinels.database if self._sentinels else urlsplit(url).path.strip("/")
+        database = self._sentinels.database if self._sentinels else _database_of(url)
+        self._urls_of_other_databases = [
+            follower for follower in follower_urls if _database_of(follower) not in {"", database}
+        ]
         follower_urls = tuple(_with_database(follower, database) for follower in follower_urls)
         self.location = replace(self.location, url=url, follower_urls=follower_urls)
 
@@ -255,10 +258,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
 
     @property
     def place(self) -> str:
-        return (
-            f"the keys with the prefix {PREFIX} in database "
-            f"{urlsplit(self.leader_url).path.strip('/')}"
-        )
+        return f"the keys with the prefix {PREFIX} in database {_database_of(self.leader_url)}"
 
     def server_id(self, url: str) -> object:
         return self._info(url).get("run_id", url)
@@ -371,12 +371,10 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         )
         if Address.parse(self.leader_url).replicas:
             any_replica += " The k of each trial replaces the URL parameter replicas."
-        database = Address.parse(self.leader_url).database
         elsewhere = [
-            f"{url} names another database than the run writes to, so its keys will appear to be "
-            "missing. Remove the database from that URL."
-            for url in self.follower_urls
-            if Address.parse(url).database != database
+            f"{url} names another database. The parity check reads database "
+            f"{_database_of(self.leader_url)} instead, because the run writes there."
+            for url in self._urls_of_other_databases
         ]
         if self._sentinels is None:
             return [any_replica, *elsewhere]
@@ -434,10 +432,13 @@ def _name_of(replica: Mapping[str, str]) -> str:
     return f"{replica['ip']}:{replica['port']}"
 
 
-def _with_database(url: str, default: str) -> str:
-    """The URL with the number of a logical database."""
-    parts = urlsplit(url)
-    return url if parts.path.strip("/") else parts._replace(path=f"/{default}").geturl()
+def _database_of(url: str) -> str:
+    """The number of the URL's logical database; "" if it names none."""
+    return urlsplit(url).path.strip("/")
+
+
+def _with_database(url: str, database: str) -> str:
+    return urlsplit(url)._replace(path=f"/{database}").geturl()
 
 
 def _succeeded(info: Mapping[str, str], command: str) -> int:

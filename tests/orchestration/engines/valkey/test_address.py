@@ -78,7 +78,7 @@ def test_word_before_the_at_sign_is_not_repeated_because_it_may_be_the_password(
 )
 def test_follower_is_read_in_the_database_of_the_primary(address, database):
     cluster = cluster_of("redis", url=address, follower_urls=("redis://b", "redis://c/7"))
-    assert [*cluster.follower_urls] == [f"redis://b/{database}", "redis://c/7"]
+    assert [*cluster.follower_urls] == [f"redis://b/{database}", f"redis://c/{database}"]
 
 
 def test_follower_in_another_database_is_named_before_the_run():
