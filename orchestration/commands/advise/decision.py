@@ -50,7 +50,9 @@ def decide(advice: Advice) -> Decision:
     doubts = {doubt for option in options for doubt in _doubts(option, advice)}
     # Requirements say what the user needs to know. Without them, that includes what k costs.
     has_gaps = bool(doubts & {Status.COST_UNKNOWN, Status.NOT_RESUMED})
-    has_gaps |= any(facts_of(option, advice).has_lost_after_failover for option in options)
+    for option in options:
+        facts = facts_of(option, advice)
+        has_gaps |= facts.has_lost_after_failover or not facts.is_recovered_at_k
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),

@@ -41,6 +41,7 @@ class Facts(NamedTuple):
         has_lost_after_failover: whether a failover ended this k, and a later one then lost writes.
         has_skipped_loss: whether a skipped run lost writes, at any k.
         is_recovered: whether the application recovered in every drill and rehearsal, at any k.
+        is_recovered_at_k: whether it did in every drill at this k.
     """
 
     is_measured: bool
@@ -52,6 +53,7 @@ class Facts(NamedTuple):
     has_lost_after_failover: bool
     has_skipped_loss: bool
     is_recovered: bool
+    is_recovered_at_k: bool
 
 
 def coverage_of(subject: Subject) -> Coverage:
@@ -73,6 +75,7 @@ def facts_of(option: Option, advice: Advice) -> Facts:
         has_lost_after_failover=any(drill.lost_at_lower_k for drill in option.drills),
         has_skipped_loss=option.engine in advice.skipped_losses,
         is_recovered=_is_recovered(option.engine, advice),
+        is_recovered_at_k=all(drill.is_recovered for drill in option.drills),
     )
 
 
