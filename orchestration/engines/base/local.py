@@ -7,8 +7,8 @@ import shutil
 import socket
 import subprocess
 from abc import abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, ClassVar
 from urllib.parse import urlsplit
@@ -316,6 +316,17 @@ class LocalCluster(BaseCluster):
         if not 0 <= k <= (most := self.engine.quorums(self.spec.followers)[-1]):
             raise bad_value("k", k, f"a whole number from 0 to {most}")
         self._k = k
+
+    @contextmanager
+    def _changing_quorum(self, k: int) -> Iterator[None]:
+        """After a failure either k may be in force, so a promotion can rely only on the smaller."""
+        former_k = self._k
+        LocalCluster.set_quorum(self, k)
+        try:
+            yield
+        except ClusterError:
+            self._k = min(former_k, k)
+            raise
 
     def quorum(self) -> Quorum:
         return Quorum(self._k, self.spec.followers)

@@ -144,8 +144,8 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         )
 
     def set_quorum(self, k: int) -> None:
-        super().set_quorum(k)
-        self.apply_quorum(k)
+        with self._changing_quorum(k):
+            self.apply_quorum(k)
 
     def run_script(self, path: Path) -> None:
         options = ("--batch", "--default-character-set=utf8mb4", f"--database={LOCAL_DATABASE}")

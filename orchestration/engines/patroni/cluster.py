@@ -159,9 +159,9 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         )
 
     def set_quorum(self, k: int) -> None:
-        super().set_quorum(k)
-        self._api("PATCH", "config", runbook.parameters(self.policy(k)))
-        wait_until(self._has_applied_quorum, f"Patroni has not applied k={k}")
+        with self._changing_quorum(k):
+            self._api("PATCH", "config", runbook.parameters(self.policy(k)))
+            wait_until(self._has_applied_quorum, f"Patroni has not applied k={k}")
 
     def run_script(self, path: Path) -> None:
         run_psql(self._server, self.leader_url, self.secret, path)

@@ -132,8 +132,8 @@ class PostgresCluster(PostgresServers, LocalCluster):
         return self.are_standbys_ready()
 
     def set_quorum(self, k: int) -> None:
-        super().set_quorum(k)
-        self.apply_quorum(runbook.parameters(self.policy(k))[SETTING])
+        with self._changing_quorum(k):
+            self.apply_quorum(runbook.parameters(self.policy(k))[SETTING])
 
     def run_script(self, path: Path) -> None:
         run_psql(self.program, self.leader_url, self.secret, path)

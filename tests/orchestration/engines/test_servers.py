@@ -22,7 +22,7 @@ from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import NodeState
 from orchestration.engines.kv import KV
 from orchestration.engines.mongodb import runbook
-from orchestration.errors import PortTakenError
+from orchestration.errors import ClusterError, PortTakenError
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -103,6 +103,19 @@ def written_since(cluster, before, least):
         if written is None or written >= least or time.monotonic() > deadline_s:
             return written
         time.sleep(0.02)
+
+
+@pytest.mark.engines("postgres", "mysql")
+@pytest.mark.parametrize(("wanted", "relied_on"), [(2, 1), (0, 0)])
+def test_failed_change_of_k_leaves_the_smaller_one_to_rely_on(cluster, wanted, relied_on):
+    leader = cluster.nodes[0]
+    faults.begin("pause", cluster, leader)
+    try:
+        with pytest.raises(ClusterError):
+            cluster.set_quorum(wanted)
+    finally:
+        faults.end("pause", cluster, leader)
+    assert cluster.quorum().k == relied_on
 
 
 def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
