@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
+from itertools import pairwise
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.context import ClusterContext
@@ -84,9 +85,14 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare digests; if they differ, other clients may write: compare only our keys."""
         parity = super().compare(say)
-        if parity.status == "match" or not self.context.key_tag or not self.is_whole():
-            return parity
-        return compare_contents(self, say, tag=self.context.key_tag)
+        if parity.status != "match" and self.context.key_tag and self.is_whole():
+            return compare_contents(self, say, tag=self.context.key_tag)
+        if parity.status == "error" and self.key_prefix and self.is_whole():
+            of_run = compare_contents(self, say, tag=self.key_prefix)
+            # Otherwise a follower may only be lagging, or the workload has named its own keys.
+            if of_run.status == "match" and of_run.key_count:
+                return of_run
+        return parity
 
     def status(self) -> ClusterStatus:
         if not self._urls:
@@ -190,7 +196,9 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         Raises:
             ClusterError: The node does not answer, or no leader can be reached.
         """
-        if self._control.health(self._leader_url, timeout_s=timeout_s).role != "leader":
+        role = self._control.health(self._leader_url, timeout_s=timeout_s).role
+        self._refuse_other_clusters()
+        if role != "leader":
             self._leader_url = self._find_leader()
         self._urls = self._find_followers()
         if self.context.may_fail:
@@ -313,6 +321,21 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         return text
 
     # --- finding the nodes ----------------------------------------------------------------------
+
+    def _refuse_other_clusters(self) -> None:
+        """Their nodes can have the same names, and a higher epoch would make one our leader."""
+        ask = partial(self._control.status, timeout_s=LOOK_TIMEOUT_S)
+        cluster_ids = {
+            url: status["cluster_id"]
+            for url, status in ask_at_once(self._reached_urls, ask).items()
+            if not isinstance(status, ClusterError) and status.get("cluster_id")
+        }
+        for url, other_url in pairwise(cluster_ids):
+            if cluster_ids[url] != cluster_ids[other_url]:
+                raise ClusterError(
+                    f"{other_url} belongs to another cluster than {url}. Pass the nodes of only "
+                    "one cluster."
+                )
 
     def _find_leader(self) -> str:
         """Find the leader among the URLs that work from here, else ask the node for its leader."""

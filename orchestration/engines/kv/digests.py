@@ -136,7 +136,7 @@ def check_parity(
             return nothing_compared(
                 follower_urls,
                 f"the leader has {count(uncommitted, 'uncommitted entry')}, so its data is not "
-                "final. Restore the missing followers, and compare again",
+                "final. Stop all writes, restore any missing followers, and compare again",
             )
         if unreachable:
             say(

@@ -19,6 +19,7 @@ class FakeNodes:
         self.known_leader: str | None = None
         self.leader = "leader"
         self.start_id = "s"
+        self.cluster_ids: dict[str, str] = {}
         self.refused: set[str] = set()
         self.unready_answers = unready_answers
         self.quorum = 2
@@ -65,7 +66,8 @@ class FakeNodes:
             return httpx.Response(503, json={"error": error})
         if path == "/admin/status":
             url = f"http://inner-{name}"
-            body = {"leader_url": self.known_leader, "cluster_id": "c", "url": url}
+            cluster_id = self.cluster_ids.get(name, "c")
+            body = {"leader_url": self.known_leader, "cluster_id": cluster_id, "url": url}
             return httpx.Response(
                 200, json=body | {"wanted": self.wanted, "isolated": name in self.isolated}
             )

@@ -352,3 +352,38 @@ def test_sweep_sets_no_quorum_that_would_block_the_owners_writes(monkeypatch):
     assert nodes.quorum == 1
     cluster.stop()
     assert nodes.quorum == 0
+
+
+@pytest.mark.parametrize(("url", "other"), [(LEADER, "f1"), ("http://f1", "leader")])
+def test_node_of_another_cluster_is_refused_before_any_change(url, other):
+    nodes = FakeNodes()
+    nodes.cluster_ids[other] = "another"
+    cluster = attached(url, nodes.control(), follower_urls=(f"http://{other}",))
+    with pytest.raises(ClusterError, match=f"http://{other} belongs to another cluster"):
+        cluster.start()
+    assert nodes.contents == {"theirs": "1"}
+
+
+def test_node_that_has_not_joined_yet_is_accepted():
+    nodes = FakeNodes()
+    nodes.cluster_ids["f1"] = ""
+    cluster = attached(LEADER, nodes.control(), follower_urls=("http://f1",))
+    cluster.find()
+    assert "http://f1" in cluster.follower_urls.values()
+
+
+@pytest.mark.parametrize(
+    ("digests", "theirs", "status"),
+    [("error", "1", "match"), ("error", "2", "error"), ("mismatch", "1", "mismatch")],
+)
+def test_sweep_compares_its_own_keys_only_if_the_digests_decide_nothing(
+    digests, theirs, status, monkeypatch
+):
+    by_digest = Parity.of([ReplicaParity(url="http://inner-f1", status=digests)])
+    monkeypatch.setattr(KvCluster, "compare", lambda *_: by_digest)
+    cluster = attached(LEADER, FakeNodes().control())
+    cluster.start()
+    key = f"{cluster.key_prefix}a"
+    held = {LEADER: {key: "1", "b": "1"}}
+    monkeypatch.setattr(cluster, "contents", lambda url: held.get(url, {key: theirs}))
+    assert cluster.compare().status == status
