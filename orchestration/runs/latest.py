@@ -80,8 +80,16 @@ def _is_own(latest: Path) -> bool:
     if latest.is_symlink():
         target = latest.readlink()
         is_below = len(target.parts) == _RUN_PARTS and not target.is_absolute()
-        return is_below and (not latest.exists() or (latest / "manifest.json").is_file())
+        return is_below and (not latest.exists() or _is_run(latest))
     return not latest.exists() or (latest / COPY_MARK).is_file()
+
+
+def _is_run(folder: Path) -> bool:
+    """Other programs write a manifest.json too. Ours has had this field in every version."""
+    try:
+        return b'"started_at"' in read_bytes(folder / "manifest.json", RUN_DOCUMENT)
+    except OSError:
+        return False
 
 
 def _replace_latest(latest: Path, run_dir: Path) -> None:

@@ -1,5 +1,6 @@
 """What the root of all runs shows of the last one, and what it leaves alone."""
 
+import json
 import shutil
 from pathlib import Path
 from types import SimpleNamespace
@@ -31,7 +32,7 @@ def make_runs(root, *names):
     runs = [root / "writes" / name for name in names]
     for run in runs:
         run.mkdir(parents=True)
-        (run / "manifest.json").write_text(run.name)
+        (run / "manifest.json").write_text(json.dumps({"run": run.name, "started_at": ""}))
     return runs
 
 
@@ -85,10 +86,10 @@ def test_latest_is_a_copy_where_links_are_refused(tmp_path, monkeypatch):
         for run in runs[1:3]:
             assert point_latest(tmp_path, run) == ""
             assert not latest.is_symlink()
-            assert (latest / "manifest.json").read_text("utf-8") == run.name
+            assert json.loads((latest / "manifest.json").read_bytes())["run"] == run.name
     point_latest(tmp_path, runs[3])
     assert latest.is_symlink() == has_links
-    assert (latest / "manifest.json").read_text("utf-8") == "four"
+    assert json.loads((latest / "manifest.json").read_bytes())["run"] == "four"
     assert {path.name for path in tmp_path.iterdir()} == {"latest", "writes"}
 
 
@@ -102,7 +103,7 @@ def test_what_is_called_latest_and_was_not_made_here_stays(
     (run,) = make_runs(root, "one")
     latest, elsewhere = root / "latest", tmp_path / "elsewhere"
     (elsewhere / "thesis").mkdir(parents=True)
-    (elsewhere / "thesis" / "thesis.tex").write_text("mine")
+    (elsewhere / "thesis" / "manifest.json").write_text('{"name": "mine"}')
     if kind == "file":
         latest.write_text("mine")
     elif kind == "link":
@@ -182,4 +183,4 @@ def test_latest_moves_if_the_folder_of_the_scenario_is_a_link(tmp_path):
     make_link(root / "writes", elsewhere)
     for run in make_runs(root, "one", "two"):
         assert point_latest(root, run) == ""
-    assert (root / "latest" / "manifest.json").read_text("utf-8") == "two"
+    assert json.loads((root / "latest" / "manifest.json").read_bytes())["run"] == "two"
