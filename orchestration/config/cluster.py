@@ -118,8 +118,11 @@ class ClusterRequest:
 
     def _without_other_cluster(self, base: Self) -> Self:
         """Remove the engine, place and address of ``base`` if this request contradicts them."""
-        if self.settings and self.engine and self.selected_engine != base.selected_engine:
-            base = replace(base, settings=())
+        has_engine = self.engine or self.attach_url
+        if base.settings and has_engine and self.selected_engine != base.selected_engine:
+            known = self.selected_engine.settings
+            kept = tuple(setting for setting in base.settings if _name_of(setting) in known)
+            base = replace(base, settings=kept)
         if self.attach_url is not None:
             # Only the engine tells what an http address is.
             is_alike = scheme_of(base.attach_url or "") == scheme_of(self.attach_url)
@@ -139,7 +142,7 @@ class ClusterRequest:
         if len(self.links or ()) == 1 < len(base.links or ()):  # one delay for all of its followers
             base = replace(base, followers=len(base.links or ()))
         if self.sizes is not None or (len(self.links or ()) > 1 and self.links != base.links):
-            base = replace(base, followers=None)
+            base = replace(base, followers=None, sizes=None)
         if self.followers is not None:
             base = replace(base, sizes=None)
         if self.engine is not None and self.selected_engine.axis != base.selected_engine.axis:

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from orchestration.analysis.links import same_links
 from orchestration.cli.main import run
 from orchestration.config.cluster import ClusterRequest as Request
 from orchestration.config.custom_workload import CustomWorkload
@@ -24,6 +25,9 @@ URL = "http://127.0.0.1:9"
         ({"settings": ("a=1", "b=1")}, {"settings": ("b=2",)}, {"settings": ("a=1", "b=2")}),
         ({"engine": "etcd", "sizes": "3,5"}, {"followers": 2}, {"sizes": None}),
         ({"engine": "etcd", "followers": 2}, {"sizes": "5"}, {"followers": None}),
+        ({"engine": "postgres", "settings": ("a=1",)}, {"engine": "redis"}, {"settings": ()}),
+        ({"engine": "postgres", "settings": ("a=1",)}, {"attach_url": URL}, {"settings": ()}),
+        ({"engine": "etcd", "sizes": "3"}, {"links": same_links(4, (1, 2))}, {"sizes": None}),
         ({"quorums": "0-4"}, {"engine": "etcd"}, {"quorums": None}),
     ],
 )
