@@ -22,6 +22,7 @@ from orchestration.runs.records import (
 )
 from orchestration.trials.audit import (
     ACCOUNTED_SHARE,
+    ERROR_SHARE,
     FOREIGN_SHARE,
     generator_share,
     has_many_errors,
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
 # Whether a statistic of a configuration is valid. Reports and comparisons share this rule, so that
 # no comparison uses a value that a report marks.
 
-Because = Literal["stamp", "operations", "samples", "generator", "absent"]
+Because = Literal["stamp", "operations", "errors", "samples", "generator", "absent"]
 RATE = "achieved_rate"
 TRIAL_STATUSES: tuple[TrialStatus, ...] = get_args(TrialStatus)
 # On a busy machine latencies are invalid, but the store did achieve the rate.
@@ -51,9 +52,9 @@ class Refusal(NamedTuple):
     """Why a statistic is not valid.
 
     Attributes:
-        because: A trial was not ok, had too few samples, or did not record the statistic; the load
-            generator caused too much of it; or the trials measured different operations, whose
-            latencies cannot be combined.
+        because: A trial was not ok, had too many errors or too few samples of the operation, or did
+            not record the statistic; the load generator caused too much of it; or the trials
+            measured different operations, whose latencies cannot be combined.
     """
 
     because: Because
@@ -119,14 +120,30 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
         name: A response time's statistic, or `RATE`.
     """
     status = worst_status(trials)
-    fewest = min(row.headline_ok for row in trials)
-    needed = samples_needed(trials).get(name, 1)
     is_rate = name == RATE
-    late = 0.0 if is_rate else generator_share(trials, name)
     if status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}):
         return Refusal("stamp", reasons_of(trials, status))
     if not is_rate and len({row.operation for row in trials}) > 1:
         return Refusal("operations", [Reason(Code.MIXED_OPERATIONS)])
+    if not is_rate and (failures := [*filter(None, map(_many_errors_of_operation, trials))]):
+        return Refusal("errors", failures[:1])
+    return _refusal_of_statistic(trials, name)
+
+
+def _many_errors_of_operation(row: TrialRow) -> Reason | None:
+    """A trial can be ok although a rare operation often fails, because the others outnumber it."""
+    part = row.operations.get(row.operation) or OperationRow()
+    failed = sum(part.errors.values())
+    if not part.ok or not failed or not has_many_errors(failed, part.ok):
+        return None
+    values = {"failed": failed, "completed": failed + part.ok, "limit": ERROR_SHARE}
+    return Reason(Code.MANY_ERRORS, values)
+
+
+def _refusal_of_statistic(trials: Sequence[TrialRow], name: str) -> Refusal | None:
+    fewest = min(row.headline_ok for row in trials)
+    needed = samples_needed(trials).get(name, 1)
+    late = 0.0 if name == RATE else generator_share(trials, name)
     if fewest < needed:
         return Refusal("samples", [too_few_samples(trials[0].operation, fewest, needed)])
     if late > FOREIGN_SHARE:
@@ -195,7 +212,7 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     checked = row if row.status == "invalid" else replace(row, status="ok")
     refused = refusal([checked], name)
     if refused is not None and refused.because != "generator":
-        return "void"
+        return "missed" if refused.because == "errors" else "void"
     if objective.is_met_by(getattr(row.response_ms, name)):
         return "met"
     return "generator-bound" if is_late or refused is not None else "missed"

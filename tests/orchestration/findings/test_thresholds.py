@@ -5,12 +5,15 @@ from contextlib import suppress
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from orchestration.commands.sweep.results import summarise
 from orchestration.config import thresholds
 from orchestration.config.thresholds import OPERATIONS, Threshold, parse_threshold
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results
+from orchestration.findings.shown import TOO_LOW, shown_latency
+from orchestration.findings.validity import check_slo
 from orchestration.runs.records import (
     Manifest,
     Run,
@@ -356,3 +359,15 @@ def test_error_rate_is_the_share_of_all_requests(succeeded, failed):
 def test_one_slow_request_breaches_a_maximum():
     trial = row(1, operations={"write": operation(5), "read": operation(70)})
     assert outcome("max of read < 50ms", trial).status == "breached"
+
+
+def test_successful_reads_do_not_hide_failed_writes():
+    errors = {"timeout": 12}
+    writes, reads = replace(operation(*[10] * 48), errors=errors), operation(*[1] * 1_140)
+    trial = row(1, samples=1_188, errors=errors, operations={"write": writes, "read": reads})
+    (check,) = outcome("mean of write < 80ms", trial).checks
+    assert check.status == "unknown"
+    assert "12 of 60" in check.reason
+    assert outcome("mean of read < 80ms", trial).status == "passed"
+    assert shown_latency([trial], "mean").mark == TOO_LOW
+    assert check_slo(trial, parse_threshold("mean < 80ms", NAME)) == "missed"
