@@ -1,7 +1,7 @@
 """Existing clusters: which replicas count, what their owner is told, and how a run starts."""
 
 from abc import abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -356,31 +356,42 @@ class AttachedCluster(RestoredCluster):
             return parity
         # With a time limit: in a busy deployment, followers may catch up for hours.
         hint = "pass its URL with --follower to compare its data"
-        return self._without_leader(compare_positions(self, timeout_s=SETTLE_TIMEOUT_S, hint=hint))
+        return self._of_distinct_followers(
+            compare_positions(self, timeout_s=SETTLE_TIMEOUT_S, hint=hint)
+        )
 
     def _compare_contents(self, say: Callable[[str], None]) -> Parity:
         try:
             # Other clients keep writing, so followers only have to reach the current position.
             wanted = self._positions().leader
-            parity = self._without_leader(super().compare(say))
+            parity = self._of_distinct_followers(super().compare(say))
             positions = [follower.position for follower in self._positions().followers]
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
         is_late = any(position is None or position < wanted for position in positions)
         return Parity.of(map(_as_late, parity.replicas), parity.key_count) if is_late else parity
 
-    def is_leader_at(self, url: str) -> bool:
-        """``--follower`` can name the leader, also by another address."""
-        with suppress(ClusterError):
-            return self.server_id(url) == self.server_id(self.leader_url)
-        return False
+    def distinct_followers(self, urls: Iterable[str]) -> list[str]:
+        """``--follower`` can name the leader, or one server by several addresses."""
+        seen, distinct = [self._identity(self.leader_url)], []
+        for url in urls:
+            if (identity := self._identity(url)) not in seen:
+                seen.append(identity)
+                distinct.append(url)
+        return distinct
 
-    def _without_leader(self, parity: Parity) -> Parity:
+    def _identity(self, url: str) -> object:
+        with suppress(ClusterError):
+            return self.server_id(url)
+        return url
+
+    def _of_distinct_followers(self, parity: Parity) -> Parity:
         matching = {replica.url for replica in parity.replicas if replica.status == "match"}
         if not matching or not self.location.follower_urls:
             return parity
-        own = {*filter(self.is_leader_at, matching & {*self.follower_urls.values()})}
-        others = (replica for replica in parity.replicas if replica.url not in own)
+        named = [url for url in self.follower_urls.values() if url in matching]
+        repeated = {*named} - {*self.distinct_followers(named)}
+        others = (replica for replica in parity.replicas if replica.url not in repeated)
         return Parity.of(others, parity.key_count)
 
     def _positions(self) -> Positions:

@@ -139,8 +139,13 @@ def _after_failover(policy: Policy, setting: str) -> str:
             )
         if policy.ack == "majority":
             survivors = voting_survivors
-    if survivors > policy.k or not policy.k:
+    if min(survivors, policy.followers) > policy.k or not policy.k:
         return ""
+    if survivors > policy.k:
+        return (
+            f"Writes with {setting} then depend on a secondary that the sweep excluded. If it is "
+            "delayed, they fail until the failed member returns."
+        )
     unprotected = " continue unprotected with `w=1`," if votes else ""
     return (
         f"Too few secondaries remain, so every write with {setting} fails until the failed member "

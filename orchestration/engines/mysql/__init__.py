@@ -126,8 +126,8 @@ MARIADB: Final = MysqlFamily(
     read_only_remedy="Discard a connection after error 1290.",
     manual=Manual(
         too_few=(
-            "commits block until `rpl_semi_sync_master_timeout` expires, and then succeed "
-            "without waiting for a replica"
+            "commits block at most until `rpl_semi_sync_master_timeout` expires, and then "
+            "succeed without waiting for a replica"
         ),
         next_leader=(
             "Promote a replica manually, or use a tool such as MaxScale to automate failover."
@@ -175,8 +175,8 @@ MYSQL: Final = replace(
     leader_noun="source",
     manual=Manual(
         too_few=(
-            "commits block until `rpl_semi_sync_source_timeout` expires, and then succeed "
-            "without waiting for a replica"
+            "commits block at most until `rpl_semi_sync_source_timeout` expires, and then "
+            "succeed without waiting for a replica"
         ),
         next_leader=(
             "Promote a replica manually, or use a tool such as Orchestrator to automate failover."

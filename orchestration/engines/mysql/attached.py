@@ -386,7 +386,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         (source,) = self._ask(
             self.leader_url, "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit"
         )
-        urls = [url for url in self.follower_urls if self._ask(url, ACKNOWLEDGES)]
+        followers = self.distinct_followers(self.follower_urls)
+        urls = [url for url in followers if self._ask(url, ACKNOWLEDGES)]
         replicas = [self._ask(url, "SELECT @@sync_relay_log")[0][0] for url in urls]
         has_all = len(replicas) >= self.quorum().followers
         return "fsync" if has_all and {*source, *replicas} == {1} else "memory"

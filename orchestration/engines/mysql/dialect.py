@@ -44,6 +44,11 @@ class Dialect:
         return f"{self.source}_wait_for_{self.replica.removeprefix(_PREFIX)}_count"
 
     @property
+    def wait_without_replicas(self) -> str:
+        """If this variable is OFF, commits do not wait for replicas to connect."""
+        return f"{self.source}_wait_no_{self.replica.removeprefix(_PREFIX)}"
+
+    @property
     def timeout(self) -> str:
         return f"{self.source}_timeout"
 

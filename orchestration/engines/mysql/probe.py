@@ -138,7 +138,8 @@ class MysqlSession:
 
     def read(self, first: int, end: int) -> Collection[int]:
         query = f"SELECT n FROM {self._table} WHERE n >= {first} AND n < {end}"  # noqa: S608
-        return {number for (number,) in self._select(query)}
+        # LIMIT overrides the server's sql_select_limit, which would make writes appear to be lost.
+        return {number for (number,) in self._select(f"{query} LIMIT {2**63 - 1}")}
 
     def drill_tables(self) -> Collection[str]:
         return [name for (name,) in self._select(f"SHOW TABLES LIKE '{TABLE_PREFIX}%'")]

@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 
 
 READ_TIMEOUT_S = 5
-# Shorter than the timeout of the client: a statement that it has given up must not run later.
-SHORT_LOCK_WAITS = "SET lock_wait_timeout = 3"
+# A lock wait ends before the client's timeout, so that an abandoned statement cannot run later.
+# A server's limit on the rows of a SELECT would make keys appear to be missing.
+SESSION_SETTINGS = f"SET lock_wait_timeout = 3, sql_select_limit = {2**64 - 1}"
 PARSE_ERROR = 1_064
 # ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
 DENIED = frozenset({1044, 1142, 1227})
@@ -165,7 +166,7 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
         try:
             if url not in self._connections:
                 self._connections[url] = connector.connect(
-                    read_timeout=READ_TIMEOUT_S, init_command=SHORT_LOCK_WAITS
+                    read_timeout=READ_TIMEOUT_S, init_command=SESSION_SETTINGS
                 )
             with self._connections[url].cursor(pymysql.cursors.DictCursor) as cursor:
                 cursor.execute(query, values or None)

@@ -13,6 +13,7 @@ _OTHER_REPLICATION: Final = {**CLUSTERS, "aurora_version": "Aurora's replication
 FLUSH_SETTINGS: Final = ("innodb_flush_log_at_trx_commit", "sync_binlog")
 _SETTINGS: Final = (
     "rpl_semi_sync_(master|source)_(enabled|timeout|wait_point|wait_for_(slave|replica)_count)",
+    "rpl_semi_sync_(master|source)_wait_no_(slave|replica)",
     "Rpl_semi_sync_(master|source)_(status|clients)",
     "rpl_semi_sync_(slave|replica)_enabled",
     "version",
@@ -37,10 +38,15 @@ def reveal(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> Revealed:
     dialect = dialect_seen(settings)
     # The status is OFF after a timeout, too.
     is_waiting = settings.get(dialect.status) == "ON"
+    clients = int(settings.get(dialect.clients, 0))
+    if settings.get(dialect.wait_without_replicas) == "ON":
+        del settings[dialect.wait_without_replicas]  # the default, which earlier versions omit
+    elif dialect.wait_without_replicas in settings and not clients:
+        is_waiting = False  # although MariaDB's status stays ON
     return Revealed(
         quorum=configured_k(settings) if is_waiting else 0,
         # Asynchronous replicas are not visible, so 0 does not mean that there are none.
-        followers=int(settings.get(dialect.clients, 0)) or None,
+        followers=clients or None,
         member_ids=_member_ids(values),
         settings=settings,
     )

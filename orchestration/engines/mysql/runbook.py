@@ -153,6 +153,16 @@ def _now(policy: Policy, dialect: Dialect) -> str:
 
 def _blocking(dialect: Dialect, settings: Mapping[str, str]) -> str:
     """Return what commits do without enough replicas, as a predicate."""
+    blocking = _until_timeout(dialect, settings)
+    if settings.get(dialect.wait_without_replicas) != "OFF":
+        return blocking
+    return (
+        f"succeed unprotected at once, because `{dialect.wait_without_replicas}` is off. While a "
+        f"silent replica still counts as connected, they {blocking}"
+    )
+
+
+def _until_timeout(dialect: Dialect, settings: Mapping[str, str]) -> str:
     duration = f"until `{dialect.timeout}` expires (10 s by default)"
     if dialect.timeout in settings:
         timeout_ms = int(settings[dialect.timeout])
@@ -178,6 +188,8 @@ def _after_failover(policy: Policy, dialect: Dialect, settings: Mapping[str, str
 
 def _conditions(dialect: Dialect, settings: Mapping[str, str]) -> Iterator[str]:
     yield f"This holds only while `{dialect.status}` is `ON`, so monitor it."
+    if settings.get(dialect.wait_without_replicas) == "OFF":
+        yield f"Monitor `{dialect.clients}` too, because commits do not wait while it is below k."
     if settings.get(f"{dialect.source}_wait_point") == "AFTER_COMMIT":
         yield "With `AFTER_COMMIT`, other sessions can read a commit that no replica has yet."
 

@@ -394,7 +394,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         except (ClusterError, KeyError):  # a managed service can refuse or omit the settings
             return "unknown"
         # Even an excluded replica can acknowledge a write.
-        named = sum(not self.is_leader_at(url) for url in self.follower_urls)
+        named = len(self.distinct_followers(self.follower_urls))
         return "fsync" if named >= len(self.replicas()) else "unknown"
 
     def _syncs_each_write(self, url: str) -> bool:

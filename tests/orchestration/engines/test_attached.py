@@ -686,6 +686,17 @@ def test_leader_is_not_compared_with_itself(theirs):
     assert len(compared(alias, *theirs.follower_urls).replicas) == FOLLOWERS
 
 
+@pytest.mark.engines("postgres", "mariadb", "mongodb", "valkey")
+def test_follower_with_two_addresses_counts_once(theirs):
+    url = next(iter(theirs.follower_urls))
+    cluster = attached(theirs, follower_urls=(url, url.replace("127.0.0.1", "localhost")))
+    cluster.start()
+    try:
+        assert [replica.status for replica in cluster.compare().replicas] == ["match"]
+    finally:
+        cluster.stop()
+
+
 @pytest.mark.engines("postgres")
 def test_primary_is_not_listed_as_a_standby_to_read_from(theirs):
     assert not attached(theirs, follower_urls=(theirs.leader_url,)).follower_urls
@@ -1144,6 +1155,8 @@ def test_fsync_is_reported_only_if_every_replica_is_known_to_sync(theirs):
         set_everywhere([theirs.leader_url], sync_relay_log=1)
         others = (theirs.leader_url, next(iter(theirs.follower_urls)))
         assert attached(theirs, follower_urls=others).ack() == "memory"
+        twice = (others[1], others[1].replace("127.0.0.1", "localhost"))
+        assert attached(theirs, follower_urls=twice).ack() == "memory"
     finally:
         set_everywhere([theirs.leader_url], sync_binlog=0, innodb_flush_log_at_trx_commit=2)
         set_everywhere([theirs.leader_url, *theirs.follower_urls], sync_relay_log=0)

@@ -75,7 +75,7 @@ def test_memo_works_from_configuration_to_failover(start_stock):
         assert {key["_id"] for key in client.shop.keys.find()} >= {"one down", *range(50), "later"}
 
 
-def existing(*readings, followers=2, url=""):
+def existing(*readings, followers=2, url="", left_out=()):
     return runbook_of(
         Policy(
             engine=MONGODB,
@@ -84,6 +84,7 @@ def existing(*readings, followers=2, url=""):
             ack="majority",
             is_existing=True,
             url=url,
+            left_out=left_out,
             readings=readings,
         )
     )
@@ -127,6 +128,12 @@ def test_majority_fails_after_a_failover_with_an_arbiter(require_server, tmp_pat
 def test_only_voting_members_help_after_a_failover(voters, data_voters, followers, consequence):
     reading = Revealed(settings={VOTERS: str(voters), DATA_VOTERS: str(data_voters)})
     assert re.search(consequence, existing(reading, followers=followers).after_failover)
+
+
+def test_excluded_member_may_not_acknowledge_after_a_failover():
+    reading = Revealed(settings={VOTERS: "3", DATA_VOTERS: "3"})
+    assert "If it is delayed" in existing(reading, followers=1, left_out=("db3",)).after_failover
+    assert not existing(reading, followers=2, left_out=("db4",)).after_failover
 
 
 def test_drill_with_majority_says_nothing_about_the_application():

@@ -171,6 +171,38 @@ def test_existing_pair_is_prepared_changed_and_restored(start_stock, engine):
     assert servers.sql(0, SETTINGS) == original
 
 
+@pytest.mark.parametrize("engine", ["mariadb", "mysql"])
+def test_source_that_does_not_wait_without_a_replica(start_stock, engine):
+    servers = start_stock(engine, followers=0)
+    dialect = dialect_of(servers.engine)
+    add_application(servers)
+    variable = f"{dialect.source}_wait_no_{dialect.keyword.lower()}"
+    settings = {dialect.timeout: LONGEST_TIMEOUT_MS, variable: "OFF", dialect.switch: "ON"}
+    servers.sql(0, dialect.prepare() + dialect.assign(settings))
+    servers.write(0, "not blocked")
+    runbook = runbook_after(servers)
+    assert described(servers).replication == "asynchronous"
+    assert f"because `{variable}` is off" in runbook.too_few
+    assert dialect.clients in " ".join(runbook.conditions)
+
+
+def test_select_limit_of_the_server_hides_no_rows(start_stock):
+    servers = start_stock("mariadb", followers=0)
+    add_application(servers)
+    servers.sql(0, "SET GLOBAL sql_select_limit = 20;")
+    servers.write(0, *map(str, range(30)))
+    probe = probe_class(servers.engine)(f"mysql://app@{HOST}:{servers.port(0)}/shop", SECRET, "t")
+    with closing(probe.connect(for_writes=True)) as session:
+        session.create()
+        for number in range(30):
+            session.write(number)
+        of_drill = session.read(0, 100)
+    cluster = attach(servers)
+    of_sweep = cluster.contents(cluster.leader_url)
+    cluster.disconnect()
+    assert (len(of_drill), len(of_sweep)) == (30, 30)
+
+
 def check_switch_stalls_a_replica(servers, operator):
     servers.sql(1, operator.on_promotion)
     assert not operator.verify(pastes(runbook_after(servers).verification))
