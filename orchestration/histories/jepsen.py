@@ -156,11 +156,12 @@ class _Reader:
         # event.
         self._running: dict[int | str, tuple[int, int, _Event]] = {}
         self._clock = _Clock()
-        self._has_keys = self._learns_keys = self._has_versions = False
+        self._has_keys = self._learns_keys = self._has_versions = self._has_skipped_client = False
 
     def take(self, event: _Event) -> None:
         process, outcome = event.process, event.type
         if _is_jepsens_own(process):
+            self._has_skipped_client |= _name_of(event) in _KINDS
             return
         now_ns = self._clock.read(event.time, event.index)
         call = self._running.pop(process, None)
@@ -193,12 +194,12 @@ class _Reader:
                 "some invocations include their key, while others have it only in the completion. "
                 "Record the key in every invocation"
             )
-        notes = (
-            ("the values contain version numbers, which were ignored",)
-            if self._has_versions
-            else ()
-        )
-        return History([op for op in self._operations if op is not None], notes)
+        notes = []
+        if self._has_versions:
+            notes.append("the values contain version numbers, which were ignored")
+        if self._has_skipped_client:
+            notes.append("operations whose :process is a keyword were ignored, like the nemesis")
+        return History([op for op in self._operations if op is not None], tuple(notes))
 
     def _operation(
         self, start_ns: int, invocation: _Event, end_ns: int | None, completion: _Event
@@ -223,15 +224,20 @@ class _Reader:
             expected=_scalar(expected),
             position=None if completion.position is None else _position(completion.position),
             node=node if node is None or type(node) is str else dump_edn(node),
-            is_final=bool(invocation.final),
+            is_final=bool(invocation.final or completion.final),
         )
 
     def _arguments(self, invocation: _Event, completion: _Event) -> tuple[Kind, Any, Any, Any]:
-        name = str(invocation.f).removeprefix(":")
+        name = _name_of(invocation)
         kind, lock = _KINDS.get(name), _LOCKS.get(name)
         if kind is None:
             raise HistoryError(
                 f"the operation :{excerpt(name)} is not supported. Use one of {_KNOWN}"
+            )
+        if _KINDS.get(_name_of(completion), kind) is not kind:
+            raise HistoryError(
+                f"process {_edn(invocation.process)} invokes :{name}, but completes "
+                f":{_name_of(completion)}. Use a separate process for each client"
             )
         asked, value = invocation.value, completion.value
         key = invocation.key if completion.key is None else completion.key
@@ -278,6 +284,10 @@ class _Reader:
                     f"invocation and {_edn(same)} in the completion"
                 )
         return key, asked, answered
+
+
+def _name_of(event: _Event) -> str:
+    return str(event.f).removeprefix(":")
 
 
 def _is_jepsens_own(process: object) -> bool:
