@@ -125,14 +125,15 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
                 "a standby has not applied the test table",
             )
 
-    def written(self) -> Written:
-        """Rows written; the server may count a write up to a second later."""
+    def written(self) -> Written | None:
+        """Rows written, if the server counts them. It may do so up to a second later."""
         query = (
-            "SELECT pg_postmaster_start_time()::text, n_tup_ins + n_tup_upd + n_tup_del "
+            "SELECT pg_postmaster_start_time()::text, n_tup_ins + n_tup_upd + n_tup_del, "
+            "current_setting('track_counts') "
             "FROM pg_stat_user_tables WHERE relid = %s::regclass"
         )
-        started, writes = self._ask(self.leader_url, query, TABLE)[0]
-        return Written(started, int(writes))
+        started, writes, track_counts = self._ask(self.leader_url, query, TABLE)[0]
+        return Written(started, int(writes)) if track_counts == "on" else None
 
     def positions(self) -> Positions:
         """Bytes of the log that the primary has written, and that each standby has applied."""

@@ -28,7 +28,7 @@ _BACKUP: Final = """/*NO LOAD BALANCE*/
 SELECT min(pid)::text FROM pg_stat_activity
 WHERE application_name = 'pg_dump' AND datname = current_database()
   OR pid IN (SELECT pid FROM pg_stat_replication WHERE state = 'backup')
-  OR query ~* '^[[:space:]]*SELECT[^'']*pg_(backup_start|start_backup) *[(]'
+  OR query ~* '(^|[;/[:cntrl:]])[[:space:]]*SELECT[^'']*pg_(backup_start|start_backup) *[(]'
 """
 
 

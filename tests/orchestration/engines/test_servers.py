@@ -118,6 +118,15 @@ def test_failed_change_of_k_leaves_the_smaller_one_to_rely_on(cluster, wanted, r
     assert cluster.quorum().k == relied_on
 
 
+@pytest.mark.engines("postgres")
+def test_server_without_statistics_gives_no_count_of_writes(cluster):
+    cluster._ask(cluster.leader_url, "SET track_counts = off")
+    try:
+        assert cluster.written() is None
+    finally:
+        cluster._ask(cluster.leader_url, "RESET track_counts")
+
+
 def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
     """The leader counts each write once; keys and values are any text."""
     before = cluster.written()

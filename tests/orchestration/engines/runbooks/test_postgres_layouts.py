@@ -227,12 +227,14 @@ def test_cloudnativepg_is_recognized_without_a_connection(servers):
     check_untested_manager(servers, ".spec.postgresql.synchronous")
 
 
-def test_backup_through_sql_is_refused_while_it_runs(servers):
+@pytest.mark.parametrize("start", ["", "SET statement_timeout = 0; ", "/* a */ ", "-- a\n"])
+def test_backup_through_sql_is_refused_while_it_runs(servers, start):
     with (
         psycopg.connect(servers.url(0), password=SECRET, autocommit=True) as backup,
         session_at(servers.url(0)) as session,
     ):
-        backup.execute("select lsn::text from pg_catalog.pg_backup_start('nightly', true) as lsn")
+        query = "select lsn::text from pg_catalog.pg_backup_start('nightly', true) as lsn"
+        backup.execute(start + query)
         assert "a backup is running" in session.why_unsafe(0)
         backup.execute("SELECT pg_backup_stop(false)")
         assert session.why_unsafe(0) == ""
