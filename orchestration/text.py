@@ -114,3 +114,8 @@ def share(value: float | None) -> str:
     if percent < 10 or 99.5 <= percent < 100:  # noqa: PLR2004 - as above
         return f"{percent:.1f}%"
     return f"{percent:.0f}%"
+
+
+def valid_text(word: str) -> str:
+    """Replace bytes that are not valid text, such as in a path: JSON cannot have them."""
+    return word.encode(errors="surrogateescape").decode(errors="replace")

@@ -174,8 +174,9 @@ def calibrate(
             Option(
                 "--require",
                 metavar="TEXT",
+                multiple=True,
                 help="Requirements that k must meet, joined by `and`. Each compares one of the "
-                "metrics below with a limit.",
+                "metrics below with a limit. Can be repeated.",
             ),
             Option(
                 "--writes-per-s",
@@ -215,7 +216,7 @@ def advise(
     runs: tuple[Path, ...],
     failures_per_year: float,
     writes_per_s: float | None,
-    require: str | None,
+    require: tuple[str, ...],
     out: Path | None,
     *,
     is_quiet: bool,
@@ -237,7 +238,7 @@ def advise(
     conditions = Conditions(
         failures_per_year=failures_per_year,
         writes_per_s=writes_per_s,
-        requirements=parse(require, "--require") if require else (),
+        requirements=tuple(limit for text in require if text for limit in parse(text, "--require")),
     )
     root = (out or DEFAULT_OUT).resolve()
     return advise_command.run(runs, root, conditions, is_quiet=is_quiet, is_json=is_json)

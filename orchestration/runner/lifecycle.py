@@ -34,7 +34,7 @@ from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.machine import machine, versions
 from orchestration.system.terminal import print_problem
-from orchestration.text import series
+from orchestration.text import series, valid_text
 
 
 def now() -> datetime:
@@ -85,8 +85,8 @@ class ActiveRun:
             out = create_run_folder(out.resolve(), name or run_type, started_at)
         header = RunHeader(
             run=out.name,
-            label=_valid_text(label),
-            command=[_valid_text(word) for word in ["quorumeter", *sys.argv[1:]]],
+            label=valid_text(label),
+            command=[valid_text(word) for word in ["quorumeter", *sys.argv[1:]]],
             versions=versions(),
             machine=machine(),
             started_at=timestamp(started_at),
@@ -215,8 +215,3 @@ def _check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:
             f"{path} cannot be resumed because it was measured on another machine or with other "
             f"software versions (changed: {series(changed)}). Start a new run."
         )
-
-
-def _valid_text(word: str) -> str:
-    """Replace bytes that are not valid text, such as in a path: JSON cannot have them."""
-    return word.encode(errors="surrogateescape").decode(errors="replace")

@@ -15,12 +15,12 @@ from orchestration.commands.advise.stored import origin_of, read_all, read_named
 from orchestration.commands.advise.summary import Conditions
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.runner.output import OutputOptions, report_page
+from orchestration.runner.output import MEMO, OutputOptions, report_page
 from orchestration.runs.records import Run
 from orchestration.shell import join, quote
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import print_note, print_problem
-from orchestration.text import count
+from orchestration.text import count, valid_text
 
 FOLDER = "advice"
 MOST_SKIPPED_SHOWN = 10
@@ -50,12 +50,12 @@ def run(
     folders = {origin_of(stored_run).run: _shell_path(path) for path, stored_run in stored.items()}
     advice = advise(subjects, conditions, folders)
     sweeps = [subject.sweep for subject in subjects if subject.sweep]
-    own_command = join(["quorumeter", *sys.argv[1:]])
+    own_command = join(["quorumeter", *map(valid_text, sys.argv[1:])])
     advice = replace(advice, commands=[*advice.commands, own_command])
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
     page = report.document(advice, _footnote(sweeps))
     report_page(root / FOLDER, "advice.json", advice, page, output)
-    memo = root / FOLDER / "summary.md"
+    memo = root / FOLDER / MEMO
     replace_file(memo, report.memo_text(page).encode())
     if not is_quiet and advice.recommended_options:
         print_note(f"Memo with the setting: {memo}")

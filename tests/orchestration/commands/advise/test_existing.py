@@ -473,3 +473,26 @@ def test_latency_limit_on_an_estimate_names_a_sweep_that_would_be_used(reports, 
     (why,) = answer("--require", "mean<1s").advice["options"][1]["why"]
     assert why.endswith("run `quorumeter sweep --attach`, and pass its folder to `advise`")
     assert answer(synthetic, "--require", "mean<1s").code == 0
+
+
+def test_every_require_option_counts(reports, answer):
+    reports.sweep()
+    assert answer("--require", "mean<0.001ms", "--require", "mean<500ms").code == 99
+
+
+@pytest.mark.usefixtures("no_charts")
+@pytest.mark.parametrize("name", ["summary.md", "report.md"])
+def test_users_own_folder_named_advice_is_kept(reports, name, capsys):
+    reports.sweep()
+    path = reports.root / "advice" / name
+    path.parent.mkdir()
+    path.write_text("mine")
+    assert run(["advise", "--out", str(reports.root)]) == 64
+    assert "--out" in capsys.readouterr().err
+    assert [file.read_text("utf-8") for file in path.parent.iterdir()] == ["mine"]
+
+
+def test_argument_that_is_not_text_is_stored(reports, answer, monkeypatch):
+    reports.sweep()
+    monkeypatch.setattr("sys.argv", ["quorumeter", "advise", "caf\udce9"])
+    assert "caf\ufffd" in answer().advice["commands"][-1]
