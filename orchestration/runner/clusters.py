@@ -193,11 +193,23 @@ def ask_consent(
     """
     if spec.attached is None:
         return
+    _warn_of_unused_addresses(spec.attached.url, request.follower_urls)
     with inspect_cluster(spec, _context_of(spec, request, context)) as cluster:
         warning = cluster.warning() if isinstance(cluster, WarnsOwner) else ""
     if own_workload:
         warning = f"{workload_warning(own_workload)} {warning}".rstrip()
     confirm(warning, is_confirmed=request.is_confirmed)
+
+
+def _warn_of_unused_addresses(url: str, follower_urls: tuple[str, ...]) -> None:
+    background = lookup.serving(url)
+    if background is None:
+        return
+    if {url, *follower_urls} - {background.leader_url, *background.follower_urls.values()}:
+        print_problem(
+            f"The run uses the background cluster at {background.leader_url}, with its own "
+            "followers. Any other scheme, URL parameter or --follower is ignored."
+        )
 
 
 def workload_warning(name: str) -> str:

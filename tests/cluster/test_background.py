@@ -17,6 +17,7 @@ import pytest
 
 from orchestration.cli.main import run
 from orchestration.commands.web.controller import Controller
+from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.background import lookup
 from orchestration.engines.background.messages import Call, Reply, read_record
 from orchestration.engines.background.proxy import ClusterProxy
@@ -29,6 +30,7 @@ from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelClosedError
 from orchestration.load.contract.live import Click
+from orchestration.runner.clusters import ask_consent, identify_cluster
 from orchestration.system import processes
 from tests.cluster.nodes import wait_until
 from tests.cluster.plugin_site import site, with_packages  # noqa: F401 - a fixture
@@ -284,6 +286,35 @@ def test_live_page_promotes_no_node_that_missed_a_failover(tool, require_server,
         else:
             click("replace", first)
         assert cluster.contents(background.leader_url) == {"kept": "1"}
+
+
+@pytest.mark.usefixtures("state")
+def test_live_page_says_if_its_last_promotion_may_have_lost_writes(tool, require_server, capsys):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "1", "--k", "0")
+    with lookup.current().connect(ClusterContext()) as cluster:
+        page = Controller(cluster, find("valkey"), ())
+        page.poll()
+        page.act(Click("kill", "leader"))
+        page.undo_faults()
+    assert "may have been lost" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.usefixtures("state")
+def test_other_addresses_of_the_background_cluster_get_a_warning(tool, require_server, capsys):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "1")
+    url, followers = lookup.current().leader_url, lookup.current().follower_urls
+
+    def is_warned(url, *follower_urls):
+        request = ClusterRequest(attach_url=url, follower_urls=follower_urls, is_confirmed=True)
+        ask_consent(identify_cluster(request), request, ClusterContext())
+        return "ignored" in capsys.readouterr().err
+
+    assert not is_warned(url, *followers.values())
+    assert is_warned(f"{url}?wait=aof")
+    assert is_warned(url.replace("valkey:", "valkeys:"))
+    assert is_warned(url, "valkey://127.0.0.1:9")
 
 
 @pytest.mark.usefixtures("state")

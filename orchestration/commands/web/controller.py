@@ -262,11 +262,13 @@ class Controller:
         cluster, names = self._cluster, self._faulted_in(state)
         needs_leader = state == NodeState.KILLED and names and not self._status.can_start_nodes
         if needs_leader and isinstance(cluster, Promotes):
-            self._promote_by(self._engine.default_rule)
+            promotion = self._promote_by(self._engine.default_rule)
             names = self._faulted_in(state)  # the promotion may have killed more
             print_note(
                 f"The {self._engine.leader_noun} was down, so {cluster.leader_url} was promoted."
             )
+            if promotion.is_forced:
+                print_note("Acknowledged writes may have been lost.")
         for name in names:
             self._apply(REPAIRS[state], name)
 
