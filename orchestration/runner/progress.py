@@ -17,6 +17,7 @@ from orchestration.engines.interface.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runs.records import TrialRow
+from orchestration.system.terminal import silent_console
 from orchestration.text import ABSENT, count, exact, fixed, ms
 
 REFRESH_PER_S = 4
@@ -37,7 +38,7 @@ class Progress:
     def __init__(
         self, console: Console | None = None, *, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self._console = console or Console(quiet=True)
+        self._console = console or silent_console()
         self._clock = clock
         self._total = self._done = self._done_before = 0
         self._expected_s: float | None = None

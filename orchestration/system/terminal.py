@@ -62,6 +62,10 @@ def make_console(*, stderr: bool = False) -> Console:
     return PlainConsole(_TolerantStream(stream, ignores_all_errors=stderr))
 
 
+def silent_console() -> Console:
+    return PlainConsole(io.StringIO(), quiet=True)
+
+
 class PlainConsole(Console):
     """A console that does not interpret text as markup.
 

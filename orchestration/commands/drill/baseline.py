@@ -66,7 +66,13 @@ class Baseline:
     def _is_own_page(self, destination: str) -> bool:
         """Whether requests lead to pages of their own, such as /posts/TITLE, and this is one."""
         are_varied = 2 * len(self._destinations) > self.successes
-        if not are_varied or _LOGIN_OR_ERROR_PAGE.search(destination):
+        # A word that every page had, as in /sessions/TITLE, is no sign of trouble.
+        has_new_word = any(
+            word[0] not in known
+            for word in _LOGIN_OR_ERROR_PAGE.finditer(destination)
+            for known in self._destinations
+        )
+        if not are_varied or has_new_word:
             return False
         return any(_section(known) == _section(destination) for known in self._destinations)
 

@@ -41,7 +41,7 @@ from orchestration.runs.folder import DRILL
 from orchestration.runs.latest import COPY_MARK, LATEST_NAME
 from orchestration.shell import quote
 from orchestration.system.interrupt import Interrupted, SignalGuard
-from orchestration.system.terminal import make_console, print_note, print_problem
+from orchestration.system.terminal import make_console, print_note, print_problem, silent_console
 from orchestration.text import count, exact
 
 S_PER_HOUR: Final = 3_600
@@ -85,7 +85,7 @@ def drill(
         raise ClusterError(f"Cannot measure {probe.url}: {reason}.")
     _report_other_runs(plan, probe)
     confirm(f"{server.caveat} {_warning(plan, probe)}".lstrip(), is_confirmed=is_confirmed)
-    console = Console(quiet=True) if output.is_quiet else make_console(stderr=True)
+    console = silent_console() if output.is_quiet else make_console(stderr=True)
     console.print(f"Connected to {server.version} ({server.durability}).", soft_wrap=True)
     # Drop the table before it exists, so that none is created that the user cannot remove.
     _on_leader(probe, lambda session: session.drop())

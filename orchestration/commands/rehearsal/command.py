@@ -36,7 +36,7 @@ from orchestration.runs.folder import REHEARSAL, RunFolder, to_json
 from orchestration.system import silence
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, print_problem
+from orchestration.system.terminal import make_console, print_problem, silent_console
 from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ def rehearse(
     unsupported = ["dead-host"] if "dead-host" in plan.faults and not silence.is_supported() else []
     faults = [fault for fault in plan.faults if fault not in unsupported]
     details = {"plan": msgspec.to_builtins(plan), "unsupported": unsupported}
-    console = Console(quiet=True) if output.is_quiet else make_console(stderr=True)
+    console = silent_console() if output.is_quiet else make_console(stderr=True)
     with SignalGuard(watch_parent=True) as guard:
         run = ActiveRun.create(
             out, run_type=REHEARSAL, clusters=[spec], details=details, label=label
@@ -151,7 +151,7 @@ class _Rehearsal:
             url = self._url_at(deployment.probe_address, deployment)
             probe = probe_class(find(self.spec.engine))(url, self.secret, new_table_name())
             run = DrillRun(folder, self._prepare_drill(fault, probe))
-            with self._uninterrupted(Monitor(run, probe, None, Console(quiet=True))) as monitor:
+            with self._uninterrupted(Monitor(run, probe, None, silent_console())) as monitor:
                 watch = Watch(
                     plan=self.plan,
                     run=run,

@@ -204,3 +204,11 @@ def test_loss_outranks_a_failed_trigger_unless_it_is_permitted(
     result = quorumeter("drill", cluster.leader.url, *options, "--yes", "--out", "out")
     assert (result.code, latest_summary()["lost"] > 0) == (code, True), result
     assert not drill_keys(cluster, follower)
+
+
+def test_quiet_drill_takes_no_output_of_its_trigger_for_markup(make_cluster, quorumeter):
+    cluster = make_cluster(1, 0)
+    cluster.wait_connected()
+    options = ("--trigger", "echo '[/etc/patroni.yml]'; exit 3", "--settle", "1", "--quiet")
+    result = quorumeter("drill", cluster.leader.url, *options, "--yes", "--out", "out")
+    assert result.code == 2, result

@@ -243,6 +243,8 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
         ("/posts/{}", "/posts/new-{}", False),
         ("/posts/{}", "/drafts/{}", True),
         ("/users/{}", "/users/sign_in", True),
+        ("/sessions/{}", "/sessions/{}", False),
+        ("/sessions/{}", "/sessions/error", True),
         ("/shop/home", "/shop/form", True),
         ("/home", "", True),
         ("/", "/?error", True),
