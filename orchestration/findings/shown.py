@@ -46,8 +46,6 @@ def shown_latency(trials: Sequence[TrialRow], statistic: str) -> Shown | None:
     latency = estimate([getattr(row.response_ms, statistic) for row in measured]).not_below(0.0)
     if (refused := refusal(trials, statistic)) is None:
         return Shown(latency.value, latency.interval)
-    if refused.because == "errors":
-        return Shown(latency.value, mark=TOO_LOW, reasons=refused.reasons)
     # If every trial is ok, the load generator's lag has distorted only this statistic.
     marks = {_mark_of(row) for row in trials if row.status != "ok"} or {TOO_HIGH}
     mark = marks.pop() if len(marks) == 1 else UNRELIABLE

@@ -31,7 +31,7 @@ from orchestration.config.thresholds import (
 )
 from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.notes import why_missing
-from orchestration.findings.validity import refusal, too_few_samples, with_headline
+from orchestration.findings.validity import many_errors_of, refusal, too_few_samples, with_headline
 from orchestration.findings.wording import labels, listed, with_interval
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
@@ -199,7 +199,13 @@ def _measure(
 ) -> Estimate | _Unmeasured:
     """Return the configuration's result in the threshold's unit, or why there is none."""
     if threshold.is_response_time:
-        return _response_time(threshold, configuration, trials)
+        operation = threshold.request or threshold.operation or configuration.operation
+        latency = _response_time(threshold, operation, configuration, trials)
+        # The successes understate the latency, so they can breach a limit but not pass it.
+        is_met = isinstance(latency, Estimate) and threshold.is_met_by(latency.value)
+        if is_met and (errors := many_errors_of(trials, operation)):
+            return _Unmeasured("too many errors", errors.describe())
+        return latency
     value = _rate(configuration, trials) if threshold.quantity == "rate" else _error_percent(trials)
     if not _is_valid(threshold, configuration, value):
         return _Unmeasured(configuration.status, configuration.reason)
@@ -248,10 +254,9 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Estimate 
 
 
 def _response_time(
-    threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
+    threshold: Threshold, operation: str, configuration: Configuration, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
     name = threshold.quantity
-    operation = threshold.request or threshold.operation or configuration.operation
     if configuration.status != "ok":
         return _Unmeasured(configuration.status, configuration.reason)
     reported = name if name in FIGURES else _next_lower(name)

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 # Whether a statistic of a configuration is valid. Reports and comparisons share this rule, so that
 # no comparison uses a value that a report marks.
 
-Because = Literal["stamp", "operations", "errors", "samples", "generator", "absent"]
+Because = Literal["stamp", "operations", "samples", "generator", "absent"]
 RATE = "achieved_rate"
 TRIAL_STATUSES: tuple[TrialStatus, ...] = get_args(TrialStatus)
 # On a busy machine latencies are invalid, but the store did achieve the rate.
@@ -52,9 +52,9 @@ class Refusal(NamedTuple):
     """Why a statistic is not valid.
 
     Attributes:
-        because: A trial was not ok, had too many errors or too few samples of the operation, or did
-            not record the statistic; the load generator caused too much of it; or the trials
-            measured different operations, whose latencies cannot be combined.
+        because: A trial was not ok, had too few samples, or did not record the statistic; the load
+            generator caused too much of it; or the trials measured different operations, whose
+            latencies cannot be combined.
     """
 
     because: Because
@@ -120,30 +120,14 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
         name: A response time's statistic, or `RATE`.
     """
     status = worst_status(trials)
+    fewest = min(row.headline_ok for row in trials)
+    needed = samples_needed(trials).get(name, 1)
     is_rate = name == RATE
+    late = 0.0 if is_rate else generator_share(trials, name)
     if status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}):
         return Refusal("stamp", reasons_of(trials, status))
     if not is_rate and len({row.operation for row in trials}) > 1:
         return Refusal("operations", [Reason(Code.MIXED_OPERATIONS)])
-    if not is_rate and (failures := [*filter(None, map(_many_errors_of_operation, trials))]):
-        return Refusal("errors", failures[:1])
-    return _refusal_of_statistic(trials, name)
-
-
-def _many_errors_of_operation(row: TrialRow) -> Reason | None:
-    """A trial can be ok although a rare operation often fails, because the others outnumber it."""
-    part = row.operations.get(row.operation) or OperationRow()
-    failed = sum(part.errors.values())
-    if not part.ok or not failed or not has_many_errors(failed, part.ok):
-        return None
-    values = {"failed": failed, "completed": failed + part.ok, "limit": ERROR_SHARE}
-    return Reason(Code.MANY_ERRORS, values)
-
-
-def _refusal_of_statistic(trials: Sequence[TrialRow], name: str) -> Refusal | None:
-    fewest = min(row.headline_ok for row in trials)
-    needed = samples_needed(trials).get(name, 1)
-    late = 0.0 if name == RATE else generator_share(trials, name)
     if fewest < needed:
         return Refusal("samples", [too_few_samples(trials[0].operation, fewest, needed)])
     if late > FOREIGN_SHARE:
@@ -151,6 +135,17 @@ def _refusal_of_statistic(trials: Sequence[TrialRow], name: str) -> Refusal | No
     if any(metric_of(row, name) is None for row in trials):
         return Refusal("absent", [Reason(Code.NO_VALUE)])
     return None
+
+
+def many_errors_of(trials: Sequence[TrialRow], operation: str) -> Reason | None:
+    """A trial can be ok although a rare operation often fails, because the others outnumber it."""
+    parts = [row.operations.get(operation) or OperationRow() for row in trials]
+    failed = sum(sum(part.errors.values()) for part in parts)
+    succeeded = sum(part.ok for part in parts)
+    if not failed or not has_many_errors(failed, succeeded):
+        return None
+    values = {"failed": failed, "completed": failed + succeeded, "limit": ERROR_SHARE}
+    return Reason(Code.MANY_ERRORS, values)
 
 
 def is_upper_bound(trials: Sequence[TrialRow], name: str) -> bool:
@@ -212,9 +207,9 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     checked = row if row.status == "invalid" else replace(row, status="ok")
     refused = refusal([checked], name)
     if refused is not None and refused.because != "generator":
-        return "missed" if refused.because == "errors" else "void"
+        return "void"
     if objective.is_met_by(getattr(row.response_ms, name)):
-        return "met"
+        return "missed" if many_errors_of([row], row.operation) else "met"
     return "generator-bound" if is_late or refused is not None else "missed"
 
 

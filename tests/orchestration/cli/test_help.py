@@ -121,8 +121,8 @@ def test_example_is_accepted_by_its_command(command, line, output):
     assert (program, name) == ("quorumeter", command)
     values = cli.commands[name].make_context(name, [*arguments]).params
     # These values are checked only when the command runs.
-    if values.get("require"):
-        assert parse_requirements(values["require"], "--require")
+    for text in values.get("require", ()):
+        assert parse_requirements(text, "--require")
     if name == "reproduce":
         assert set(values["names"]) <= set(STORIES)
     if name in {"sweep", "saturate", "chaos", "calibrate"}:

@@ -12,7 +12,6 @@ from orchestration.config import thresholds
 from orchestration.config.thresholds import OPERATIONS, Threshold, parse_threshold
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results
-from orchestration.findings.shown import TOO_LOW, shown_latency
 from orchestration.findings.validity import check_slo
 from orchestration.runs.records import (
     Manifest,
@@ -369,5 +368,5 @@ def test_successful_reads_do_not_hide_failed_writes():
     assert check.status == "unknown"
     assert "12 of 60" in check.reason
     assert outcome("mean of read < 80ms", trial).status == "passed"
-    assert shown_latency([trial], "mean").mark == TOO_LOW
+    assert outcome("mean of write < 1ms", trial).status == "breached"
     assert check_slo(trial, parse_threshold("mean < 80ms", NAME)) == "missed"

@@ -176,7 +176,7 @@ def test_the_page_describes_the_workload_and_predicts_nothing(tmp_path, custom, 
 
 
 def test_names_stay_text_in_every_medium(tmp_path):
-    requests = {name: Request(1, 30, errors_per_k=("<b>",)) for name in HOSTILE}
+    requests = {name: Request(1, 300, errors_per_k=("<b>",)) for name in HOSTILE}
     thresholds = [f"mean of {quoted(name)} < 1s" for name in HOSTILE[:5]]
     run, summary, document = reported(tmp_path, sweep(requests), thresholds=thresholds)
     assert summary.result == "passed"
