@@ -180,7 +180,7 @@ class _Selector:
             for path, run in self._runs.items()
             if isinstance(run, CostRun)
             and self._origins[path].engine == subject.engine
-            and self._admits(path, _why_incomplete(run))
+            and self._admits(path, _why_no_writes(run) or _why_incomplete(run))
         }
         if not usable:
             return
@@ -351,6 +351,13 @@ def _why_incomplete(run: CostRun) -> Obstacle | None:
     if run.manifest.status != "complete":
         return Obstacle(Why.UNUSABLE, f"it is not complete (its status is {run.manifest.status})")
     return None if run.rows else Obstacle(Why.UNUSABLE, "it has no trials")
+
+
+def _why_no_writes(run: CostRun) -> Obstacle | None:
+    if isinstance(run, Run) and {row.operation for row in run.rows} == {"read"}:
+        remedy = "Advice requires write latency. Run `quorumeter sweep --workload writes`."
+        return Obstacle(Why.UNUSABLE, "it measured only reads", remedy)
+    return None
 
 
 def _why_uneventful(drill: Drill) -> Obstacle | None:

@@ -496,3 +496,14 @@ def test_argument_that_is_not_text_is_stored(reports, answer, monkeypatch):
     reports.sweep()
     monkeypatch.setattr("sys.argv", ["quorumeter", "advise", "caf\udce9"])
     assert "caf\ufffd" in answer().advice["commands"][-1]
+
+
+def test_sweep_of_only_reads_gives_no_write_latency(reports, answer):
+    simulated.write_run(reports.root / "writes" / "01", simulated.sweep([0, 1]))
+    rows = [
+        row | {"operation": "read", "operations": {"read": row["operations"]["write"]}}
+        for row in simulated.sweep([0, 1])
+    ]
+    reads = simulated.write_run(reports.root / "reads" / "02", rows, run="reads/02")
+    assert answer().skipped == {"reads/02"}
+    assert run(["advise", str(reads), "--require", "p50<1s"]) == 64
