@@ -152,7 +152,7 @@ def read_all(root: Path) -> tuple[dict[Path, AnyRun], dict[Path, UsageError]]:
     ]
     runs, unreadable = {}, {}
     for path in paths:
-        run_type = folder.CHAOS if path.parent.name == folder.CHAOS else folder.run_type_name(path)
+        run_type = folder.run_type_name(path)
         try:
             if run_type in _READERS:
                 runs[path] = _READERS[run_type](path)

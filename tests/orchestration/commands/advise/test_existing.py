@@ -507,3 +507,8 @@ def test_sweep_of_only_reads_gives_no_write_latency(reports, answer):
     reads = simulated.write_run(reports.root / "reads" / "02", rows, run="reads/02")
     assert answer().skipped == {"reads/02"}
     assert run(["advise", str(reads), "--require", "p50<1s"]) == 64
+
+
+def test_sweep_of_a_scenario_named_chaos_is_used(reports, answer):
+    simulated.write_run(reports.root / "chaos" / "01", simulated.sweep([0, 1]), kind="sweep")
+    assert answer().advice["chosen"] == {"kv": 1}
