@@ -83,6 +83,13 @@ class Metric(msgspec.Struct, frozen=True):
             return ExitCode.UNKNOWN
         return ExitCode.OK
 
+    def may_be_longer(self, margin_percent: float) -> bool:
+        """Whether NEW has a range of downtimes that ends well above the most that BASE can have."""
+        if not (self.base and self.new and self.new.interval):
+            return False
+        margin = Margin(margin_percent, RESOLUTION_S)
+        return self.new.interval.most > margin.above(self.base.extremes[-1].most)
+
 
 class Margin(NamedTuple):
     percent: float

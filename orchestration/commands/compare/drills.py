@@ -79,6 +79,8 @@ class DrillComparison(msgspec.Struct, frozen=True, kw_only=True):
         codes = {metric.exit_code for metric in self.metrics.values()}
         if ExitCode.BREACHED in codes:
             return ExitCode.BREACHED
+        if any(metric.may_be_longer(self.margin_percent) for metric in self.metrics.values()):
+            return ExitCode.UNKNOWN
         return ExitCode.UNKNOWN if ExitCode.UNKNOWN in codes else ExitCode.OK
 
 

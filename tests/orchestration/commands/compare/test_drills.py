@@ -3,6 +3,7 @@
 import json
 from itertools import combinations
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,6 +11,7 @@ from hypothesis import strategies as st
 from orchestration.analysis.intervals import Interval
 from orchestration.cli.main import run
 from orchestration.commands.compare.drill_results import Margin, Sample, Span, judge
+from orchestration.load.contract.request_log import Response
 from tests.orchestration.commands.drill.scripted import Incident, S, Simulation, add_application
 
 
@@ -228,3 +230,21 @@ def test_verdict_is_symmetric_and_a_lower_bound_is_never_good_news(base, new, ma
         assert metric.exit_code != 0
     if verdict == "worse":
         assert new.span.most > base.span.most
+
+
+def test_range_that_reaches_far_beyond_base_does_not_pass(tmp_path):
+    folders = []
+    for name, step_s in (("base", 1), ("new", 10)):
+        simulation = Simulation([outage(2, steady_s=100)], warmup_s=61)
+        drill = add_application(simulation.save(tmp_path / name), {"GET /": (61, 64)})
+        down = range(61, 62 + step_s)
+        rare = [
+            Response("POST /pay", at_s * S - S // 100, at_s * S, "http_500" if at_s in down else "")
+            for at_s in range(step_s, 160, step_s)
+        ]
+        lines = msgspec.json.Decoder(Response).decode_lines(drill.requests_path.read_bytes()) + rare
+        lines.sort(key=lambda line: line.end_ns)
+        drill.requests_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
+        folders.append(str(drill.folder))
+    assert run(["compare", *folders, "--fail-on-regression"]) == 2
+    assert run(["compare", *reversed(folders), "--fail-on-regression"]) == 0
