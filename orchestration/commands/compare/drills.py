@@ -116,6 +116,9 @@ def _differences(base_run: records.DrillRun, new_run: records.DrillRun) -> list[
         "write rate": base.plan.rate_per_s != new.plan.rate_per_s,
         "trigger": base.plan.trigger != new.plan.trigger,
     }
+    if base.plan.workload and new.plan.workload:
+        differs["locustfile"] = base.plan.workload.digest != new.plan.workload.digest
+        differs["number of users"] = base.plan.users != new.plan.users
     return [name for name, is_different in differs.items() if is_different]
 
 

@@ -248,3 +248,15 @@ def test_range_that_reaches_far_beyond_base_does_not_pass(tmp_path):
         folders.append(str(drill.folder))
     assert run(["compare", *folders, "--fail-on-regression"]) == 2
     assert run(["compare", *reversed(folders), "--fail-on-regression"]) == 0
+
+
+def test_other_load_on_the_application_is_named(tmp_path, capsys):
+    folders = [tmp_path / "base", tmp_path / "new"]
+    for folder, users in zip(folders, (50, 5), strict=True):
+        Simulation([outage(4)]).save(folder)
+        manifest = json.loads((folder / "manifest.json").read_bytes())
+        workload = {"kind": "locust", "path": "shop.py", "digest": str(users)}
+        manifest["plan"] |= {"users": users, "workload": workload}
+        (folder / "manifest.json").write_text(json.dumps(manifest), encoding="utf-8")
+    assert run(["compare", *map(str, folders), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["differences"] == ["locustfile", "number of users"]
