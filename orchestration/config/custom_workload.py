@@ -78,6 +78,16 @@ class CustomWorkload:
         return tuple(name for name in names if Path(name).is_absolute())
 
     @property
+    def mix(self) -> tuple[str, ...]:
+        """Several scripts of pgbench with their weights. For a file, ``digest`` says which."""
+        if self.kind != "pgbench" or len(self.scripts) <= 1:
+            return ()
+        return tuple(
+            ("file" if re.search(r"[/\\]", name) else name) + (weight or "@1")
+            for name, weight in map(split_weight, self.scripts)
+        )
+
+    @property
     def file_kind(self) -> FileKind:
         return PGBENCH_SCRIPT if self.kind == "pgbench" else LOCUSTFILE
 

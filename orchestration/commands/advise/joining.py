@@ -107,6 +107,7 @@ def _identity(custom: CustomWorkload | None) -> tuple[object, ...]:
         custom.host,
         custom.init_digest,
         custom.arguments,
+        custom.mix,
     )
 
 

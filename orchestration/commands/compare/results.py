@@ -361,6 +361,7 @@ TRIAL_FACTS = (
 ENVIRONMENT = (*HARDWARE, "kernel", "python", "locust")
 # A difference in these explains a change less often than any other, so it is listed last.
 MINOR_SETTINGS = ("duration_s", "warmup_s")
+DEFAULT = "the default"
 
 
 def settings_that_differ(
@@ -381,6 +382,8 @@ def settings_that_differ(
 def _conditions(run: Run) -> dict[str, Any]:
     manifest = run.manifest
     conditions = flattened(manifest)
+    if (custom := manifest.custom) and custom.kind == "pgbench":
+        conditions |= {"mix_of_scripts": custom.mix, "scale": custom.scale or DEFAULT}
     if run.rows:
         conditions |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
     recorded = manifest.versions | manifest.machine

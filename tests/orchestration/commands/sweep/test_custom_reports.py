@@ -13,6 +13,7 @@ import pytest
 from orchestration.analysis.links import same_links
 from orchestration.commands.advise import command as advise_command
 from orchestration.commands.advise import report as advise_report
+from orchestration.commands.advise.joining import workload_difference
 from orchestration.commands.advise.selection import select
 from orchestration.commands.advise.stored import read_all
 from orchestration.commands.advise.summary import Conditions
@@ -398,3 +399,25 @@ def test_the_headline_can_be_about_the_pooled_names(tmp_path):
     assert document.table.rows[0][0] == "(other requests)"
     assert "raises the mean latency of `(other requests)`" in summary.headline
     assert summary.doubt is None
+
+
+@pytest.mark.parametrize(
+    ("scripts", "is_same"),
+    [
+        (["tpcb-like@1", "select-only@9"], True),
+        (["tpcb-like@9", "select-only"], False),
+        (["tpcb-like"], False),
+    ],
+)
+def test_mix_of_pgbench_scripts_is_part_of_the_workload(tmp_path, scripts, is_same):
+    mostly_reads = PGBENCH | {"scripts": ["tpcb-like", "select-only@9"]}
+    base = read_run(write_run(tmp_path / "base", sweep(), mostly_reads))
+    new = read_run(write_run(tmp_path / "new", sweep(), PGBENCH | {"scripts": scripts}))
+    differences = compare(base, new).differences, workload_difference(base, new)
+    assert [not difference for difference in differences] == [is_same, is_same]
+
+
+def test_compare_names_another_scale_of_pgbench(tmp_path):
+    base = read_run(write_run(tmp_path / "base", sweep(), PGBENCH))
+    new = read_run(write_run(tmp_path / "new", sweep(), PGBENCH | {"scale": 50}))
+    assert compare(base, new).differences == ["scale: the default in BASE, 50 in NEW"]
