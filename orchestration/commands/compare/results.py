@@ -373,10 +373,15 @@ def settings_that_differ(
     """Return a phrase for each setting that both have and that differs, except for `free` ones."""
     keys = sorted(differing(first, second, free), key=lambda key: key in MINOR_SETTINGS)
     return [
-        f"{label_of(key)}: {literal(value_text(key, first[key]))} in {names[0]}, "
-        f"{literal(value_text(key, second[key]))} in {names[1]}"
+        f"{label_of(key)}: {_setting_text(key, first[key])} in {names[0]}, "
+        f"{_setting_text(key, second[key])} in {names[1]}"
         for key in keys
     ]
+
+
+def _setting_text(key: str, value: Any) -> str:
+    is_default = value is None and key in {"record_count", "value_bytes"}
+    return DEFAULT if is_default else literal(value_text(key, value))
 
 
 def _conditions(run: Run) -> dict[str, Any]:

@@ -464,3 +464,9 @@ def test_runs_are_too_noisy_if_most_metrics_are_unclear(make, unclear, is_too_no
     for index, name in enumerate(STATISTICS):
         figures[name] = MetricChange(verdict="unclear" if index < unclear else "no change")
     assert ("too noisy" in next(_headline(comparison))) is is_too_noisy
+
+
+@pytest.mark.parametrize("name", ["value_bytes", "record_count"])
+def test_omitted_size_is_called_the_default(name):
+    (difference,) = settings_that_differ({name: None}, {name: 100}, ("A", "B"))
+    assert "the default in A" in difference
