@@ -334,6 +334,8 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         if comparison.margin_percent is not None:
             effect += " and `--margin` has no effect"
         yield f"Without a matching calibration, {effect}. Run `quorumeter calibrate`."
+    if comparison.margin_percent is not None and any(row.request for row in comparison.rows):
+        yield "`--margin` has no effect on single requests, because no calibration covers them."
 
 
 def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:

@@ -29,7 +29,7 @@ from orchestration.commands.compare.results import (
 from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_run
-from tests.orchestration.report import simulated
+from tests.orchestration.report import simulated, simulated_custom
 
 
 @pytest.fixture
@@ -470,3 +470,9 @@ def test_runs_are_too_noisy_if_most_metrics_are_unclear(make, unclear, is_too_no
 def test_omitted_size_is_called_the_default(name):
     (difference,) = settings_that_differ({name: None}, {name: 100}, ("A", "B"))
     assert "the default in A" in difference
+
+
+def test_note_says_that_the_margin_skips_single_requests(make):
+    run = make("base", simulated_custom.sweep(ks=[0]))
+    comparison = compare(run, run, floor(**dict.fromkeys(FIGURES, 0.001)), margin_percent=50.0)
+    assert any("--margin" in note for note in comparison.notes)
