@@ -29,6 +29,7 @@ from orchestration.engines.mysql.queries import (
 )
 from orchestration.engines.mysql.revealed import CLUSTERS, reveal
 from orchestration.errors import ClusterError
+from orchestration.load.contract.mysql.url import server_of
 from orchestration.text import series
 
 if TYPE_CHECKING:
@@ -86,7 +87,9 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             raise ClusterError(
                 f"None of the listed servers is a reachable {noun}. {' '.join(reasons.values())}"
             )
-        if len(primaries) > 1:
+        # The address and --follower can spell the URL of one server differently.
+        servers = {(s.host, s.port, s.socket) for s in map(server_of, primaries)}
+        if len(servers) > 1:
             raise ClusterError(
                 f"Several of the listed servers accept writes and are not seen to replicate: "
                 f"{series(primaries)}. Pass the URL of the {noun} alone."

@@ -146,10 +146,16 @@ class AttachedMysql(MysqlQueries, AttachedSemiSync):
             file = status.get("File")
             byte = status.get("Position", 0)
         else:
-            status = self._replication(url)
+            status = self._channel_from_source(url)
             file = status.get("Relay_Master_Log_File")
             byte = status.get("Exec_Master_Log_Pos", 0)
         return int(file.rpartition(".")[2]) * FILE_BYTES + int(byte) if file else 0
+
+    def _channel_from_source(self, url: str) -> dict[str, Any]:
+        """Return the status of the channel from our source, or else that of the first one."""
+        ((source_id,),) = self._ask(self.leader_url, "SELECT @@server_id")
+        channels = map(with_mariadb_names, self._show_all(url, "REPLICA STATUS", "SLAVE STATUS"))
+        return max(channels, key=lambda status: status["Master_Server_Id"] == source_id, default={})
 
 
 create_cluster = by_location(MysqlCluster, AttachedMysql)

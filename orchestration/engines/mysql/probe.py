@@ -50,6 +50,15 @@ Rows = list[tuple[Any, ...]]
 
 # super_read_only implies read_only. A replica on shared storage may set only innodb_read_only.
 _IDENTITY: Final = "SELECT @@hostname, @@port, @@server_id, @@read_only, @@innodb_read_only"
+# These need no privilege. Since version 8.0, MySQL has only the one for semi-synchronous replicas.
+_REPLICA_COUNTERS: Final = (
+    "GLOBAL STATUS WHERE Variable_name RLIKE '^Slaves?_running|semi_sync_(slave|replica)_status' "
+    "AND Value NOT IN ('OFF', '0')"
+)
+_WRITABLE_REPLICA: Final = (
+    "This server replicates from another one, but is not read-only. Continue only if it is the "
+    "primary, because writing to a replica can break its replication."
+)
 _NO_SUCH_TABLE: Final = 1_146
 _DENIED: Final = frozenset({1_044, 1_142})
 _READ_ONLY: Final = frozenset({1_290, 1_792, 1_836, 1_874})
@@ -108,11 +117,14 @@ class MysqlSession:
         else:
             durability = ["semi-synchronous replication = OFF"]
         durability += [f"{name} = {settings[name]}" for name in FLUSH_SETTINGS if name in settings]
+        caveat = safety.describe_encryption(self._connector)
+        if not other and self._is_replicating():
+            caveat = f"{_WRITABLE_REPLICA} {caveat}"
         return ServerInfo(
             engine.name,
             f"{product} {settings['version'].partition('-')[0]}",
             ", ".join(durability),
-            caveat=safety.describe_encryption(self._connector),
+            caveat=caveat,
             replication=replication,
             revealed=revealed,
         )
@@ -152,6 +164,13 @@ class MysqlSession:
             if self._is_waiting:  # PyMySQL would wait for the thread that is reading
                 self._client._sock.shutdown(socket.SHUT_RDWR)  # type: ignore[attr-defined]  # noqa: SLF001
             self._client.close()
+
+    def _is_replicating(self) -> bool:
+        """This is no reason to refuse a server, because two primaries can replicate each other."""
+        if self._show_if_permitted(_REPLICA_COUNTERS):
+            return True
+        # The first column has the state of the receiving thread, and is empty if that is stopped.
+        return any(self._show_if_permitted("REPLICA STATUS", "SLAVE STATUS")[:1])
 
     def _show_if_permitted(self, *spellings: str) -> tuple[Any, ...]:
         for spelling in spellings:
