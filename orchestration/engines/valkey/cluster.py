@@ -359,9 +359,11 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
                 parts = urlsplit(url)
                 addresses = socket.getaddrinfo(parts.hostname, parts.port or DEFAULT_PORT)
                 unfit |= {f"{address[0]!s}:{address[1]!s}" for *_, address in addresses}
+                # With replica-announce-ip, the primary can list a replica by its host name.
+                unfit.add(f"{parts.hostname}:{parts.port or DEFAULT_PORT}")
         why = "its replica-priority is 0, so Sentinel never promotes it"
         names = map(_name_of, filter(_is_online, _replicas(self._info(self.leader_url))))
-        return [Replica(name, why if name in unfit else "") for name in names]
+        return [Replica(name, why if name.lower() in unfit else "") for name in names]
 
     def caveats(self) -> list[str]:
         any_replica = (

@@ -1047,6 +1047,15 @@ def test_replica_that_is_never_promoted_is_left_out(theirs):
 
 
 @pytest.mark.engines("valkey")
+def test_replica_that_announces_its_host_name_can_be_left_out(theirs, monkeypatch):
+    cluster = attached(theirs, follower_urls=("valkey://localhost:6380",))
+    listed = "ip=LocalHost,port=6380,state=online"
+    info = {"slave_priority": "0", "connected_slaves": "1", "slave0": listed}
+    monkeypatch.setattr(cluster, "_info", lambda _url: info)
+    assert cluster.counted() == []
+
+
+@pytest.mark.engines("valkey")
 def test_excluded_replica_does_not_vouch_for_the_flush_of_another(theirs, monkeypatch):
     url = next(iter(theirs.follower_urls))
     cluster = attached(theirs, follower_urls=(url,))
