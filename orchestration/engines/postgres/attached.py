@@ -126,6 +126,8 @@ FLUSH_TIMEOUT_S = 1.0
 CURRENT_POSITION = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
 # Our own statements wait for no standby, and for a lock 3 s at most.
 SHORT_WAITS = "SET synchronous_commit = local; SET lock_timeout = '3s'"
+# A standby cannot run serializable transactions.
+READ_COMMITTED = "SET default_transaction_isolation = 'read committed'"
 # A commit that waits for a standby outlives its client, and keeps the table locked.
 # Only writers take this lock; others, such as pg_dump, are left alone.
 END_WRITES = """
@@ -180,7 +182,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     restore_condition = (
         "unless you have set k with ALTER SYSTEM since. The reload activates all pending edits"
     )
-    opening = SHORT_WAITS
+    opening = f"{SHORT_WAITS}; {READ_COMMITTED}"
     silence_limit_s = apply_timeout_s = SILENCE_LIMIT_S
     _has_local_commits = _awaits_reload = False
 
@@ -248,9 +250,22 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def examine(self) -> None:
         self.refuse(NOT_WRITABLE)
+        self._refuse_wait_for_excluded()
         self.refuse_for(safety.why_unsafe(lambda sql: self._ask(self.leader_url, sql)[0], TABLE))
         if self.context.planned_quorums and self.setting():
             self._refuse_pending_edits()
+
+    def _refuse_wait_for_excluded(self) -> None:
+        """`quorum` limits k to the counted standbys, so the results would show too low a k."""
+        state = self.replication()
+        listed = sum(standby.sync_state != "async" for standby in state.standbys)
+        awaited = min(state.k, listed) if state.waits else 0
+        if awaited > len(self._counted_standbys()) and self.is_quorum_fixed():
+            self.refuse_for(
+                f"at its k={state.k}, commits also wait for an excluded standby, and the run "
+                f"cannot change k because {self.why_fixed()}. Name at least {awaited} of the "
+                "standbys with --replica"
+            )
 
     def caveats(self) -> list[str]:
         sentences = []

@@ -194,8 +194,11 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
 
 def _is_direct(connection: psycopg.Connection[Any]) -> bool:
     """A pooler would hand our session, with its settings, to the user's application."""
-    row = connection.execute("SELECT pg_backend_pid()").fetchone()
-    return bool(row == (connection.info.backend_pid,))
+    # A standby rejects every query of a serializable transaction, which can be the default.
+    query = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT pg_backend_pid()"
+    cursor = connection.execute(query)
+    cursor.nextset()
+    return bool(cursor.fetchone() == (connection.info.backend_pid,))
 
 
 def _connect(

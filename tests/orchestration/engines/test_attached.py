@@ -698,6 +698,34 @@ def test_follower_with_two_addresses_counts_once(theirs):
 
 
 @pytest.mark.engines("postgres")
+def test_standbys_are_compared_although_transactions_default_to_serializable(theirs, monkeypatch):
+    cluster = attached(theirs)
+    monkeypatch.setenv("PGOPTIONS", "-c default_transaction_isolation=serializable")
+    cluster.start()
+    try:
+        assert cluster.compare().status == "match"
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.engines("postgres")
+def test_fixed_k_is_never_taken_for_a_lower_one(theirs, monkeypatch):
+    one, both = attached(theirs, replica_names=("follower1",)), attached(theirs)
+    changer = attached(theirs)
+    changer.start()
+    try:
+        changer.set_quorum(2)
+        one.examine()
+        monkeypatch.setattr(type(one), "why_fixed", lambda _: "Patroni manages it")
+        both.examine()
+        with pytest.raises(ClusterError, match=r"k=2.*--replica"):
+            one.examine()
+    finally:
+        monkeypatch.setattr(type(one), "why_fixed", lambda _: "")
+        changer.stop()
+
+
+@pytest.mark.engines("postgres")
 def test_primary_is_not_listed_as_a_standby_to_read_from(theirs):
     assert not attached(theirs, follower_urls=(theirs.leader_url,)).follower_urls
 
