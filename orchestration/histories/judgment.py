@@ -5,6 +5,7 @@ from __future__ import annotations
 import heapq
 import json
 from enum import StrEnum
+from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration import shell
@@ -221,6 +222,8 @@ def hints(operations: Sequence[Operation], witness: Sequence[Operation]) -> list
     """Return clauses on recording mistakes that could explain the violation in `witness`."""
     if twins := _twins(operations, witness):
         return sorted(twins)
+    if any(_is_overlap(earlier, later) for earlier, later in pairwise(witness)):
+        return ["two operations of one process overlap. Use a separate process for each client"]
     first = witness[0]
     (value,) = first.observed or (None,)
     if len(witness) > 1 or value is None:
@@ -234,6 +237,12 @@ def hints(operations: Sequence[Operation], witness: Sequence[Operation]) -> list
     if len(argument) > LONGEST_TEXT:
         return [f"{condition}, pass that value with --initial"]
     return [f"{condition}, add --initial {shell.quote(argument)}"]
+
+
+def _is_overlap(earlier: Operation, later: Operation) -> bool:
+    """The writes of a batch start at the same time, and do not count."""
+    is_inside = earlier.is_ok and earlier.start_ns < later.start_ns < earlier.done_by_ns
+    return is_inside and earlier.process == later.process
 
 
 def _twins(operations: Sequence[Operation], witness: Sequence[Operation]) -> set[str]:

@@ -141,7 +141,7 @@ class History(NamedTuple):
 # Which version a read saw, and which of two versions is older.
 #
 # Positions show it exactly. Without them a version is older than another if its write had ended
-# before the other's write began. If neither had, no violation is reported.
+# before the other's write began. If neither had, their times do not order them.
 
 
 class Version(NamedTuple):
@@ -211,6 +211,9 @@ class Versions:
             done = accumulate((op.done_by_ns for op in sources), max)
             self._writes[value] = Writes([op.start_ns for op in sources], [*done], sources)
         return self._writes[value]
+
+    def is_written_once(self, value: Value) -> bool:
+        return value is not None and len(self.writes_of(value).operations) == 1
 
     def seen_by(self, operation: Operation) -> Version | None:
         """The newest version that a read or compare-and-set may have seen.

@@ -13,6 +13,7 @@ from orchestration.histories.operation import (
     Kind,
     Newest,
     Operation,
+    Value,
     Verdict,
     Version,
     Versions,
@@ -60,6 +61,7 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
         unwritten += filter(None, [find_unwritten(key_operations, versions)])
         own_writes: defaultdict[int | str, Newest] = defaultdict(Newest)
         own_reads: defaultdict[int | str, Newest] = defaultdict(Newest)
+        trails: defaultdict[int | str, _Trail] = defaultdict(_Trail)
         # Operations with the same times may have been in any order, so none counts for another.
         times: tuple[int, int | None] | None = None
         pending: list[tuple[Newest, Version]] = []
@@ -75,6 +77,9 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
                 continue
             missed_write = own_writes[op.process].above(version_read)
             missed_read = own_reads[op.process].above(version_read)
+            if op.position is None and versions.is_written_once(op.value):
+                missed_read = missed_read or trails[op.process].read_that_replaced(op)
+            trails[op.process].add(op)
             pending.append((own_reads[op.process], version_read))
             reads += 1
             stale += acknowledged.above(version_read) is not None
@@ -87,6 +92,24 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
     return SessionFindings(
         verdict, reads, stale, own_writes_missed, backward, len(unwritten), witness
     )
+
+
+class _Trail:
+    """The order in which one process saw the values of a key. It also orders concurrent writes."""
+
+    def __init__(self) -> None:
+        self._last: Operation | None = None
+        self._replacing: dict[Value, Operation] = {}
+
+    def add(self, read: Operation) -> None:
+        last, self._last = self._last, read
+        if last and last.value != read.value and last.done_by_ns < read.start_ns:
+            self._replacing.setdefault(last.value, read)
+
+    def read_that_replaced(self, read: Operation) -> Operation | None:
+        """An earlier read that saw another value after the process had seen this one."""
+        other = self._replacing.get(read.value)
+        return other if other and other.done_by_ns < read.start_ns else None
 
 
 def behind(read: Operation, before: Operation) -> Witness:
@@ -120,7 +143,11 @@ class _Key:
         self.operations = operations
         self.writes = [op for op in operations if op.is_write and op.may_have_happened]
         self.final = [op for op in operations if op.is_final and op.is_ok]
-        self._observed = {value for op in operations if op.is_ok for value in op.observed}
+        self._first_seen_ns: dict[Value, float] = {}
+        for op in operations:
+            for value in op.observed if op.is_ok else ():
+                earlier_ns = self._first_seen_ns.get(value, math.inf)
+                self._first_seen_ns[value] = min(earlier_ns, op.done_by_ns)
         self._sources = Counter(op.value for op in self.writes)
 
     @cached_property
@@ -145,13 +172,22 @@ class _Key:
     def misses(self, read: Operation, write: Operation) -> bool:
         if self.is_lasting_append(write) and str(write.value) not in str(read.value or ""):
             return True
+        if read.position is None and self._was_seen_before(read.observed[0], write):
+            return True
         version_read = self.versions.seen_by(read)
         return version_read is None or version_read.is_older(written(write))
+
+    def _was_seen_before(self, value: Value, write: Operation) -> bool:
+        """Whether the only write of a value had visibly taken effect before this write."""
+        if value == write.value or not self.versions.is_written_once(value):
+            return False
+        has_replaced_it = write.is_ok and value in write.observed
+        return has_replaced_it or self._first_seen_ns[value] < write.start_ns
 
     def fate(self, write: Operation) -> str:
         """The field of `Endings` that counts this write, whose outcome is unknown."""
         value = write.value
-        if value is not None and value in self._observed and self._sources[value] == 1:
+        if value is not None and value in self._first_seen_ns and self._sources[value] == 1:
             return "happened"
         return "absent" if self.has_survived(write) is False else "open"
 
