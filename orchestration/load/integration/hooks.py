@@ -19,6 +19,7 @@ from flask_login import current_user
 from gevent.pool import Group
 from locust.argument_parser import ui_extra_args_dict
 from locust.runners import STATE_RUNNING, STATE_SPAWNING, WorkerRunner
+from locust.util.timespan import parse_timespan
 from werkzeug.datastructures import ImmutableMultiDict
 
 from orchestration.compat import renamed
@@ -227,18 +228,33 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
         values = {**options, **request.form.to_dict()}
         host = request.form.get("host") or environment.host
         plan, host = _checked_plan(environment, values, host)
+        if _is_rejected_by_locust():
+            return None  # before the next step sets k
         _prepared_client(environment, plan, host).close()
         if environment.runner and environment.runner.state in {STATE_SPAWNING, STATE_RUNNING}:
-            _warn_of_ignored_changes(plan_from(options), plan)
+            _warn_of_ignored_changes(plan_from(options), plan, is_new_host=host != environment.host)
     except _REFUSALS as error:
         return jsonify({"success": False, "message": _reason(error), "host": environment.host})
     return None
 
 
-def _warn_of_ignored_changes(old: LoadPlan, new: LoadPlan) -> None:
+def _is_rejected_by_locust() -> bool:
+    """Locust checks these fields of the form only after our hook."""
+    try:
+        int(request.form.get("user_count", "1"))
+        float(request.form.get("spawn_rate", "1"))
+        parse_timespan(request.form.get("run_time") or "1")
+    except ValueError:
+        return True
+    return False
+
+
+def _warn_of_ignored_changes(old: LoadPlan, new: LoadPlan, *, is_new_host: bool) -> None:
     changed = {option for option, _ in new.options.items() - old.options.items()}
     if old.is_open_loop and new.is_open_loop:
         changed.discard("--rate")
+    if is_new_host:
+        changed.add("--host")
     if changed:
         logger.warning(
             "The running load keeps its %s until you stop it and start it again. Only a write "

@@ -127,6 +127,13 @@ def test_other_pages_start_nothing(untouched, headers):
     assert not store.heard
 
 
+@pytest.mark.parametrize("field", ["user_count", "spawn_rate", "run_time"])
+def test_form_that_locust_rejects_does_not_change_k(untouched, field):
+    url, store = untouched
+    assert not start(url, write_quorum="0", **{field: "many"}).json()["success"]
+    assert not store.heard
+
+
 def test_no_visitor_reaches_the_store_before_the_login(tmp_path, store):
     """Not even to have its write quorum changed; the login is reached by any name."""
     with web_ui(tmp_path, store, "--web-login", locustfile=WITH_LOGIN) as url:
@@ -164,14 +171,14 @@ def test_failures_say_whether_a_write_may_be_there(tmp_path, store):
         wait_for(lambda: failures(url) == {unknown, "not_leader: had no effect"})
 
 
-def test_form_warns_of_changes_that_a_running_load_ignores(tmp_path, store):
+def test_form_warns_of_changes_that_a_running_load_ignores(tmp_path, store, stranger):
     with web_ui(tmp_path, store) as url:
         assert start(url, duration="0", write_quorum="0").json()["success"]
         wait_for(lambda: store.hears("/kv/"))
-        start(url, duration="0", write_quorum="1", rate="30", record_count="5")
+        start(url, duration="0", write_quorum="1", rate="30", record_count="5", host=stranger.url)
     log = (tmp_path / "locust.log").read_text(encoding="utf-8")
     assert log.count("The running load keeps") == 1
-    assert "keeps its --record-count and --write-quorum " in log
+    assert "keeps its --host, --record-count and --write-quorum " in log
 
 
 def test_form_begins_with_the_main_options(untouched):
