@@ -136,11 +136,12 @@ def server_urls(address: str, *, of_standbys: bool = False) -> list[str]:
         is_complete = _names_hosts(explicit) and servers == _split(explicit)
     except ValueError as problem:
         raise ClusterError(f"The address of the cluster cannot be used: {problem}.") from None
-    if is_complete and len(servers) == 1:
+    wanted = effective.get("target_session_attrs", "any")
+    if is_complete and len(servers) == 1 and (wanted == "any" or not of_standbys):
         return [address]
     shared = explicit | _identity(effective)
     accepted = ("any",) if of_standbys else _ACCEPT_PRIMARY
-    if effective.get("target_session_attrs", "any") not in accepted:
+    if wanted not in accepted:
         shared["target_session_attrs"] = "any"
     shared = {name: text for name, text in shared.items() if name not in _SERVER_LISTS}
     return [*dict.fromkeys(_url_of(shared | server) for server in servers)]
@@ -316,7 +317,7 @@ def _url_of(parameters: Mapping[str, str]) -> str:
     )
     hosts, ports = (
         other_parameters.get("host", "").split(","),
-        other_parameters.get("port", "").split(","),
+        [port.strip() for port in other_parameters.get("port", "").split(",")],
     )
     servers = []
     # A list of hosts in this part of a URL would override PGPORT, even without ports.

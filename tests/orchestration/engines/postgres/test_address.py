@@ -6,7 +6,7 @@ import pytest
 
 from orchestration.config.target import parse_target
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres.address import server_urls
+from orchestration.engines.postgres.address import parse, server_urls
 from orchestration.errors import UsageError
 from tests.features import IS_WINE
 from tests.orchestration.clusters import described
@@ -141,3 +141,13 @@ def test_reads_from_existing_standbys_require_their_addresses():
 def test_every_form_of_an_address_selects_the_same_cluster(address):
     url = POSTGRES.parse_address(address, "--attach")
     assert POSTGRES.cluster_address(url) == "db1:5432,db2:5433/shop"
+
+
+def test_single_standby_is_not_required_to_accept_writes():
+    url = "postgresql://app@127.0.0.1:1/shop?target_session_attrs="
+    assert server_urls(f"{url}read-write", of_standbys=True) == [f"{url}any"]
+
+
+def test_list_of_ports_may_have_spaces():
+    url = parse("host=127.0.0.1,127.0.0.1 port='1, 2'", "--attach")
+    assert url == "postgresql://127.0.0.1:1,127.0.0.1:2"
