@@ -103,7 +103,7 @@ def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, 
 
 def _why_no_command(run: Run) -> str:
     if any(row.status == "saturated" for row in run.rows):
-        return "The cluster cannot sustain even this low rate, so it has no steady latency."
+        return "The cluster cannot sustain this rate, so it has no steady latency."
     if run.manifest.cluster.attached:
         return CANNOT_MEASURE
     return f"{CANNOT_MEASURE} That would take more cores, or a cluster with longer link delays."
