@@ -14,6 +14,9 @@ MIN_GAP_NS: Final = NS_PER_S // 2
 FREQUENT_FOR_NS: Final = 3 * NS_PER_S
 REDIRECTED: Final = "redirected"
 _LOGIN_OR_ERROR_PAGE: Final = re.compile(r"(log|sign)[-_]?[io]n|session|error", re.IGNORECASE)
+_TOP_LEVEL: Final = re.compile(r"/[^/?]+/?")
+# A request may lead to so many different pages without creating any.
+_FIXED_PAGES: Final = 3
 _LEADS_TO_LOGIN: Final = re.compile(r"(log|sign)[-_]?(in|on|out|up)|regist|session", re.IGNORECASE)
 
 
@@ -74,6 +77,10 @@ class Baseline:
         )
         if not are_varied or has_new_word:
             return False
+        # With /TITLE, each page is its own section.
+        pages = (destination, *self._destinations)
+        if len(self._destinations) > _FIXED_PAGES and all(map(_TOP_LEVEL.fullmatch, pages)):
+            return True
         return any(_section(known) == _section(destination) for known in self._destinations)
 
     def most_errors_in(self, requests: int) -> float:
