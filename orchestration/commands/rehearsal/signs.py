@@ -12,6 +12,7 @@ from orchestration.runner.application import RunningApplication
 
 LOOK_EVERY_S: Final = 0.5
 SHOWN_COMMAND_CHARACTERS: Final = 120
+_FOLDER: Final = re.compile(r"(?<!\S)(?:/|[A-Za-z]:\\)\S*[/\\]")
 _WORD_WITH_DIGIT: Final = re.compile(r"\S*\d\S*")
 
 
@@ -34,10 +35,17 @@ class Processes:
         for pid in sorted(self._lasting.keys() - running):
             gone[_role(self._lasting[pid])].append(self._lasting[pid])
         return [
-            textwrap.shorten(commands[0], SHOWN_COMMAND_CHARACTERS, placeholder=" ...")
+            _shortened(commands[0])
             for role, commands in gone.items()
             if role not in roles or len(commands) > len(self._later[role])
         ]
+
+
+def _shortened(command: str) -> str:
+    """Drop folders first, because the arguments show which process it was."""
+    if len(command) > SHOWN_COMMAND_CHARACTERS:
+        command = _FOLDER.sub("", command)
+    return textwrap.shorten(command, SHOWN_COMMAND_CHARACTERS, placeholder=" ...")
 
 
 def _role(command: str) -> str:

@@ -160,3 +160,9 @@ def test_process_has_exited_unless_it_was_replaced(later, exited):
     lasting = {1: "server", 2: "worker --id 2", 3: "worker --id 3"}
     processes = Processes(lasting | {4: "migrate"}, lasting | {5: "short job"})
     assert [processes.find_exited(running) for running in later][-1] == exited
+
+
+@pytest.mark.parametrize("folder", ["/" + "a-long-name/" * 6, "C:\\" + "a-long-name\\" * 6])
+def test_long_paths_do_not_hide_which_process_exited(folder):
+    worker = {7: f"{folder}python {folder}manage.py db_worker {folder}app.log"}
+    assert Processes(worker, worker).find_exited({}) == ["python manage.py db_worker app.log"]
