@@ -31,6 +31,7 @@ class Baseline:
     success_ns: int = 0
     _steady_since_ns: int = 0
     _destinations: set[str] = field(default_factory=set)
+    _last_new_page: str = ""
 
     def add(self, response: Response) -> None:
         self.slowest_ns = max(self.slowest_ns, response.end_ns - response.start_ns)
@@ -77,10 +78,12 @@ class Baseline:
         )
         if not are_varied or has_new_word:
             return False
-        # With /TITLE, each page is its own section.
+        # With /TITLE, only a repetition tells /maintenance from a page that was just created.
         pages = (destination, *self._destinations)
         if len(self._destinations) > _FIXED_PAGES and all(map(_TOP_LEVEL.fullmatch, pages)):
-            return True
+            is_repeated = destination == self._last_new_page
+            self._last_new_page = destination
+            return not is_repeated
         return any(_section(known) == _section(destination) for known in self._destinations)
 
     def most_errors_in(self, requests: int) -> float:

@@ -248,6 +248,7 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
         ("/{}", "/{}", False),
         ("/{}", "/", True),
         ("/{}", "/login", True),
+        ("/{}", "/maintenance", True),
         ("/home", "/form", True),
         ("/shop/home", "/shop/form", True),
         ("/home", "", True),
