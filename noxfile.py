@@ -1,7 +1,7 @@
-"""Quorumeter's tasks. Each session installs what it needs; ``nox -l`` lists the sessions.
+"""Quorumeter's tasks. Each installs what it needs. Run one with: nox -s NAME -- ARGUMENTS
 
-Sessions use the Python that runs nox. Sessions with the same lock file in ``requirements/`` share
-one environment, which is rebuilt when the lock file changes.
+For users: sweep, web, tests, chaos, saturate, engines, gallery and docs.
+The sessions after these are for contributors.
 """
 
 from __future__ import annotations
@@ -119,7 +119,8 @@ def check_python() -> None:
 def install(session: nox.Session, extra: str) -> None:
     """Gives the session the environment of a lock, which is built if it is missing or outdated.
 
-    nox itself would build one for each session, of 400 MB each.
+    Sessions use the Python that runs nox, and those with the same lock file in ``requirements/``
+    share one environment. nox itself would build one for each session, of 400 MB each.
     """
     check_python()
     folder = environment(extra)
@@ -147,6 +148,8 @@ def install(session: nox.Session, extra: str) -> None:
         install_lock(session, create_with_pip(session, folder), lock)
     # Python 3.11 reads this file in the system's code page, which garbles a path with an accent.
     for path_file in folder.glob("[Ll]ib/**/site-packages/*quorumeter.pth"):
+        # uv links the file from its cache, so writing in place would change other environments.
+        path_file.unlink()
         path_file.write_text(os.path.relpath(ROOT.resolve(), path_file.parent.resolve()))
     stamp.write_text(wanted)
 
@@ -238,41 +241,25 @@ def run(session: nox.Session, *command: str, success_codes: tuple[int, ...] = (0
     )
 
 
+def collect(session: nox.Session, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Asks pytest which tests its arguments select; the exit code is 0 if there are any."""
+    return subprocess.run(  # noqa: S603 - the session's own pytest
+        [program_of(session, "pytest"), "--collect-only", "--quiet", *arguments],
+        env=os.environ | {name: value or "" for name, value in session.env.items()},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        check=False,
+    )
+
+
+# `nox -l` keeps this order. First come the sessions for users, which the docstring above names.
 @nox.session
 def sweep(session: nox.Session) -> None:
     """Measure write latency at each write quorum, and write a report to reports/."""
     install(session, "bench")
     run(session, "quorumeter", "sweep", *session.posargs)
-
-
-@nox.session
-def saturate(session: nox.Session) -> None:
-    """Find the maximum throughput at each write quorum, and write a report to reports/."""
-    install(session, "bench")
-    run(session, "quorumeter", "saturate", *session.posargs)
-
-
-@nox.session
-def engines(session: nox.Session) -> None:
-    """Compare the latency of each write quorum across all available databases (9 minutes)."""
-    install(session, "dev")
-    install_servers(session)
-    run(session, "quorumeter", "compare-engines", *session.posargs)
-
-
-@nox.session
-def gallery(session: nox.Session) -> None:
-    """Reproduce known failures of eight databases on small local clusters (4 minutes)."""
-    install(session, "dev")
-    install_servers(session)
-    run(session, "quorumeter", "reproduce", *(session.posargs or ("--all", "--quiet")))
-
-
-@nox.session
-def chaos(session: nox.Session) -> None:
-    """Measure data loss and downtime during failovers."""
-    install(session, "bench")
-    run(session, "quorumeter", "chaos", *session.posargs)
 
 
 @nox.session
@@ -299,17 +286,46 @@ def tests(session: nox.Session) -> None:
     run(session, "pytest", *session.posargs)
 
 
-def collect(session: nox.Session, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Asks pytest which tests its arguments select; the exit code is 0 if there are any."""
-    return subprocess.run(  # noqa: S603 - the session's own pytest
-        [program_of(session, "pytest"), "--collect-only", "--quiet", *arguments],
-        env=os.environ | {name: value or "" for name, value in session.env.items()},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        errors="replace",
-        check=False,
-    )
+@nox.session
+def chaos(session: nox.Session) -> None:
+    """Measure data loss and downtime during failovers."""
+    install(session, "bench")
+    run(session, "quorumeter", "chaos", *session.posargs)
+
+
+@nox.session
+def saturate(session: nox.Session) -> None:
+    """Find the maximum throughput at each write quorum, and write a report to reports/."""
+    install(session, "bench")
+    run(session, "quorumeter", "saturate", *session.posargs)
+
+
+@nox.session
+def engines(session: nox.Session) -> None:
+    """Compare the latency of each write quorum across all available databases (9 minutes)."""
+    install(session, "dev")
+    install_servers(session)
+    run(session, "quorumeter", "compare-engines", *session.posargs)
+
+
+@nox.session
+def gallery(session: nox.Session) -> None:
+    """Reproduce known failures of eight databases on small local clusters (4 minutes)."""
+    install(session, "dev")
+    install_servers(session)
+    run(session, "quorumeter", "reproduce", *(session.posargs or ("--all", "--quiet")))
+
+
+@nox.session
+def docs(session: nox.Session) -> None:
+    """Update the generated pages, and build the manual as a searchable site in build/site."""
+    install(session, "docs")
+    run(session, "python", "-m", "tests.docs.generated")
+    strictly = ("--fail-on-warning", "--fresh-env", "--quiet")
+    folders = ("--conf-dir=docs/site", "--doctree-dir=build/doctrees", ".", "build/site")
+    shutil.rmtree(ROOT / "build" / "site", ignore_errors=True)
+    run(session, "sphinx-build", *strictly, *folders)
+    session.log(f"Open {(ROOT / 'build/site/index.html').resolve().as_uri()}")
 
 
 @nox.session
@@ -340,18 +356,6 @@ def example(session: nox.Session) -> None:
     if "--draw" not in session.posargs:
         install_servers(session)
     run(session, "python", "-m", "tests.docs.example", *session.posargs)
-
-
-@nox.session
-def docs(session: nox.Session) -> None:
-    """Update the generated pages, and build the manual as a searchable site in build/site."""
-    install(session, "docs")
-    run(session, "python", "-m", "tests.docs.generated")
-    strictly = ("--fail-on-warning", "--fresh-env", "--quiet")
-    folders = ("--conf-dir=docs/site", "--doctree-dir=build/doctrees", ".", "build/site")
-    shutil.rmtree(ROOT / "build" / "site", ignore_errors=True)
-    run(session, "sphinx-build", *strictly, *folders)
-    session.log(f"Open {(ROOT / 'build/site/index.html').resolve().as_uri()}")
 
 
 @nox.session

@@ -1,0 +1,57 @@
+"""nox leaves other environments alone, and lists the sessions for users first."""
+
+import re
+import runpy
+import sys
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+
+
+@pytest.fixture
+def nox(monkeypatch):
+    """The default suite's environment has no nox."""
+    stand_in = mock.Mock()
+    stand_in.command.CommandFailed = RuntimeError
+    monkeypatch.setitem(sys.modules, "nox", stand_in)
+    monkeypatch.setitem(sys.modules, "nox.command", stand_in.command)
+    return stand_in
+
+
+@pytest.fixture
+def noxfile(nox, tmp_path):
+    """Returns the names that a copy of the noxfile defines."""
+    del nox
+    (tmp_path / "requirements").mkdir()
+    for name in ("noxfile.py", "pyproject.toml", "requirements/bench.txt"):
+        (tmp_path / name).write_bytes((ROOT / name).read_bytes())
+    with mock.patch("signal.signal"):
+        return runpy.run_path(str(tmp_path / "noxfile.py"))
+
+
+@pytest.mark.parametrize("cached_text", ["/home/ada/quorumeter", "../../../../.."])
+def test_install_does_not_write_through_a_hard_link(noxfile, tmp_path, cached_text):
+    """uv links files from its cache. The second text is what released versions left there."""
+    cached = tmp_path / "cached.pth"
+    cached.write_text(cached_text)
+    packages = tmp_path / ".nox" / "bench" / "Lib" / "site-packages"
+    packages.mkdir(parents=True)
+    installed = packages / "_editable_impl_quorumeter.pth"
+    installed.hardlink_to(cached)
+
+    noxfile["install"](mock.Mock(env={}), "bench")
+
+    assert cached.read_text() == cached_text
+    assert (packages / installed.read_text()).resolve() == tmp_path.resolve()
+
+
+def test_sessions_for_users_come_first_as_the_header_says(nox, noxfile):
+    names = [call.args[0].__name__ for call in nox.session.call_args_list if call.args]
+    named = re.search(r"For users: (.+)\.", noxfile["__doc__"])
+    assert named
+    for_users = re.split(", | and ", named[1])
+    assert for_users[:3] == ["sweep", "web", "tests"]
+    assert names[: len(for_users)] == for_users
