@@ -54,8 +54,14 @@ def __getattr__(name: str) -> FastAPI:
     config = loading_config()
     settings = _settings_or_exit(lambda: environment_under(config))
     if config is not None:
+        configure_log(settings)  # uvicorn sets up only its own loggers
         use_node_protocol(config, settings)
     return create_app(settings)
+
+
+def __dir__() -> list[str]:
+    """Lists ``app`` too, because ``fastapi dev`` looks for the application in this list."""
+    return [*globals(), "app"]
 
 
 def main() -> None:

@@ -50,7 +50,7 @@ class Settings:
     Attributes:
         advertise_url: The URL at which other nodes reach it, as ``addresses.base_url`` spells it.
         follower_urls: The n followers, spelled in the same way; none twice.
-        write_quorum: The k of a new cluster. Above n, the leader runs but refuses writes.
+        write_quorum: The k that was requested for a new cluster; see ``initial_write_quorum``.
         is_write_quorum_set: False if ``write_quorum`` is the default.
     """
 
@@ -88,6 +88,21 @@ class Settings:
     heartbeat_timeout_s: float = _number(10.0, 0.1, 3600.0)
     reconnect_max_s: float = _number(1.0, 0.01, 3600.0)
     log_level: str = "info"
+
+    @property
+    def is_single_node(self) -> bool:
+        """Whether the node is a leader that has no followers and stores nothing on disk."""
+        return self.role is Role.LEADER and not self.follower_urls and self.data_dir is None
+
+    @property
+    def initial_write_quorum(self) -> int:
+        """The k of a new cluster. Above n, the leader runs but refuses writes.
+
+        Only a single node ignores ``write_quorum``: its data ends with its process, so nobody
+        relies on it. With a ``data_dir``, a forgotten FOLLOWER_URLS would create a permanent
+        cluster without replicas.
+        """
+        return 0 if self.is_single_node else self.write_quorum
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str] | None = None) -> "Settings":

@@ -263,7 +263,7 @@ class Leader(LeaderView):
 def _quorums_of(replica: Replica, base: BaseRecord | None) -> Quorums:
     """Returns the write quorum of the base, or without a base that of the settings."""
     if base is None:
-        k = replica.settings.write_quorum
+        k = replica.settings.initial_write_quorum
         return Quorums(k, k, k)
     return Quorums(base.config.write_quorum, base.config.floor, base.config.wanted)
 

@@ -116,6 +116,8 @@ class Node:
             StorageError: The contents of ``DATA_DIR`` cannot be used; the message says what to do.
         """
         self.replica = Replica.open(self.settings, self._on_failure, self._executor)
+        if self.settings.is_single_node:
+            _warn_of_single_node(self.settings.write_quorum)
         self._assume_role()
         self._reminder.start()
 
@@ -462,4 +464,14 @@ def not_reached(asked: Position, held: Position, role: Role) -> PositionNotReach
         epoch=asked[0],
         seq=asked[1],
         contiguous=held[1],
+    )
+
+
+def _warn_of_single_node(requested_quorum: int) -> None:
+    ignored = f" (WRITE_QUORUM={requested_quorum} is ignored)" if requested_quorum else ""
+    logger.warning(
+        "This leader has no followers, so it runs as a single node with k=0%s. Writes are not "
+        "replicated, and are lost when it stops. To replicate them, start nodes with "
+        "ROLE=follower and list them in FOLLOWER_URLS, or start a cluster with `quorumeter up`.",
+        ignored,
     )

@@ -142,7 +142,7 @@ class Opening:
             f"The leader accepts writes with k={quorums.write_quorum} in epoch "
             f"{self._leader.epoch}."
         )
-        if settings.is_write_quorum_set and settings.write_quorum != quorums.wanted:
+        if settings.is_write_quorum_set and settings.initial_write_quorum != quorums.wanted:
             logger.warning(
                 "%s WRITE_QUORUM=%d is ignored, because it applies only to a new cluster. Change "
                 "k with POST /admin/quorum.",
