@@ -13,7 +13,6 @@ from starlette.routing import BaseRoute, Match
 from starlette.types import Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 
-from kv_app.api.requests import declares_json, not_json
 from kv_app.api.schemas import ErrorBody
 from kv_app.errors import (
     InternalError,
@@ -148,8 +147,11 @@ def _as_store_error(request: Request, error: Exception) -> StoreError:
         return _as_known_status(error, request)
     if isinstance(error, RequestValidationError):
         first = error.errors()[0]
-        if first["loc"][0] == "body" and not declares_json(request.headers.raw):
-            return not_json()
+        if first["type"] == "json_invalid":
+            return MalformedError(
+                f"The request body is not valid JSON: {first['ctx']['error']}. See /docs for an "
+                "example."
+            )
         place = ".".join(str(part) for part in first["loc"])
         return MalformedError(f"{place}: {first['msg']}.")
     message = (

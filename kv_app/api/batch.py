@@ -14,9 +14,7 @@ from kv_app.api.requests import (
     ACKNOWLEDGED,
     check_key,
     check_value,
-    declares_json,
     idempotency_key_of,
-    not_json,
     read_body,
 )
 from kv_app.api.schemas import BatchAnswer, BatchRequest
@@ -62,8 +60,6 @@ class BatchEndpoint:
     async def _write(self, scope: Scope, receive: Receive) -> bytes:
         settings = self._node.settings
         leader = self._node.require_leader()  # before a long body is read for nothing
-        if not declares_json(scope["headers"]):
-            raise not_json()
         await leader.formed(settings.request_timeout_s)
         appended = self.append(scope, await read_body(receive, settings.max_body_bytes))
         if not appended.record.committed:
@@ -78,8 +74,6 @@ class BatchEndpoint:
         """
         node = self._node
         writes = node.require_leader().writes
-        if not declares_json(scope["headers"]):
-            raise not_json()
         if len(body) > MAX_BATCH_BYTES:
             raise TooLargeError(
                 f"The batch has {len(body)} bytes, but the limit is {MAX_BATCH_BYTES}. Split it "

@@ -156,25 +156,20 @@ def checked_idempotency_key(text: str) -> str:
     return text
 
 
-def declares_json(headers: Iterable[tuple[bytes, bytes]]) -> bool:
-    """Returns whether a request declares its body as JSON, as a POST has to.
+def declared_as_json(headers: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Returns the headers of a client's request with JSON as their ``Content-Type``.
 
-    A browser lets any web page send forms and plain text to a server on this machine.
+    A client's body is always JSON, but ``curl -d`` declares a form, which FastAPI would not parse.
+    Real forms on other sites' pages are refused earlier, by their ``Origin``.
     """
-    return media_type_of(headers) == "application/json"
+    others = [(name, value) for name, value in headers if name != b"content-type"]
+    return [*others, (b"content-type", b"application/json")]
 
 
 def media_type_of(headers: Iterable[tuple[bytes, bytes]]) -> str:
     """Returns the ``Content-Type`` of a request without its parameters; empty if it has none."""
     kind = next((value for name, value in headers if name == b"content-type"), b"")
     return kind.partition(b";")[0].strip().lower().decode("latin-1")
-
-
-def not_json() -> MalformedError:
-    """Returns the error for a body that is not declared as JSON."""
-    return MalformedError(
-        "The request body must be sent with Content-Type: application/json. With curl, use --json."
-    )
 
 
 def check_key(key: str, max_bytes: int) -> None:

@@ -12,9 +12,9 @@ from starlette.types import Message, Receive, Scope, Send
 
 from kv_app import __version__
 from kv_app.api import admin, batch, failover, keys, metrics, ops, replication
-from kv_app.api.access import Callers
+from kv_app.api.access import NODES_ONLY, Callers
 from kv_app.api.answers import error_response, install_error_handlers, served_as
-from kv_app.api.requests import PREFIX
+from kv_app.api.requests import PREFIX, declared_as_json
 from kv_app.errors import (
     NotAttemptedError,
     OutcomeUnknownError,
@@ -66,9 +66,11 @@ class NodeApp(FastAPI):
         elif scope["path"] == batch.PATH:
             await self._batches(scope, receive, send)
         else:
-            method = scope["method"]
+            method, headers = scope["method"], scope["headers"]
+            if not scope["path"].startswith(NODES_ONLY):
+                headers = declared_as_json(headers)
             await self._answer(
-                {**scope, "method": served_as(method)},
+                {**scope, "method": served_as(method), "headers": headers},
                 _limit_body(receive, self._max_body_bytes),
                 _Answer(send, has_body=method != "HEAD"),
             )

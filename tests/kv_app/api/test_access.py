@@ -145,6 +145,41 @@ def test_channel_of_a_page_is_refused_before_it_is_open(headers, token):
     run(main)
 
 
+@pytest.mark.parametrize(
+    "kind",
+    [None, "", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data"],
+)
+@pytest.mark.parametrize(
+    ("method", "path", "body"),
+    [
+        ("PUT", "/kv/a", '{"value": "1"}'),
+        ("POST", "/kv", '{"operations": [{"op": "delete", "key": "a"}]}'),
+        ("POST", "/admin/quorum", '{"write_quorum": 0}'),
+        ("POST", "/admin/delays", '{"min_delay_ms": 0, "max_delay_ms": 1}'),
+        ("POST", "/admin/promote", '{"dry_run": true}'),
+        ("POST", "/admin/isolation", '{"isolated": false}'),
+    ],
+)
+async def test_body_of_any_content_type_is_json_unless_a_foreign_page_sends_it(
+    method, path, body, kind
+):
+    """``curl -d`` declares a form, as a web page can. Only the page sends an ``Origin``."""
+    headers = {} if kind is None else {"Content-Type": kind}
+    async with serving() as client:
+        response = await client.request(method, path, content=body, headers=headers)
+        assert response.status_code == 200
+        for origin in (EVIL, "null"):
+            of_page = {**headers, "Origin": origin}
+            response = await client.request(method, path, content=body, headers=of_page)
+            error_of(response, "foreign_origin")
+
+
+async def test_real_form_is_told_that_it_is_not_json():
+    async with serving() as client:
+        response = await client.post("/admin/quorum", data={"write_quorum": "0"})
+        assert "is not valid JSON" in error_of(response, "malformed")["message"]
+
+
 @pytest.mark.parametrize("path", [CALL_PATH, SNAPSHOT_PATH])
 async def test_question_of_a_node_has_to_say_what_it_is(path):
     """A form may hold the bytes of a question; it cannot have their media type unasked."""

@@ -131,21 +131,6 @@ async def test_body_that_is_no_batch_is_malformed(body):
         assert await last_seq(client) == 0
 
 
-@pytest.mark.parametrize(
-    "kind", [None, "", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data"]
-)
-async def test_batch_that_does_not_say_that_it_is_json_is_malformed(kind):
-    """Any web page may send a form, or a text, to a server on its reader's machine."""
-    body = b'{"operations": [{"op": "put", "key": "a", "value": "1"}]}'
-    async with serving() as client:
-        headers = {} if kind is None else {"Content-Type": kind}
-        error = error_of(await client.post("/kv", content=body, headers=headers), "malformed")
-        assert "application/json" in error["message"]
-        for content_type in ("application/json", "Application/JSON; charset=utf-8"):
-            answer = await client.post("/kv", content=body, headers={"Content-Type": content_type})
-            assert answer.status_code == 200
-
-
 async def test_batch_at_its_limits_passes_and_past_one_writes_nothing():
     """The number of operations, each key, each value; the error names operation and setting."""
     async with serving(

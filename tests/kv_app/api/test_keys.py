@@ -191,19 +191,6 @@ async def test_body_that_cannot_be_read_is_malformed_and_writes_nothing(body):
         error_of(await client.get("/kv/a"), "not_found")
 
 
-async def test_body_that_is_a_form_by_its_header_is_a_write_but_no_administration():
-    """``curl -d`` calls all that it sends a form; but a form may come from any web page."""
-    async with serving() as client:
-        form = {"content-type": "application/x-www-form-urlencoded"}
-        answer = await client.put("/kv/a", content=b'{"value": "1"}', headers=form)
-        assert answer.status_code == 200
-        for headers in (form, {}):
-            answer = await client.post(
-                "/admin/quorum", content=b'{"write_quorum": 0}', headers=headers
-            )
-            assert "application/json" in error_of(answer, "malformed")["message"]
-
-
 async def test_sizes_at_their_limits_pass_and_one_byte_more_does_not():
     """Bytes of UTF-8 count, not characters; each refusal names its setting."""
     async with serving(max_key_bytes=8, max_value_bytes=8) as client:
