@@ -325,6 +325,6 @@ def _check_bind(host: str, token: str | None, *, allowed: bool) -> None:
     if not (token or allowed or is_loopback(host)):
         raise SettingsError(
             f"HOST={host} would let other machines reach this node without authentication. Set "
-            "CLUSTER_TOKEN, or unset HOST. On a trusted network, you can set "
-            "ALLOW_INSECURE_BIND=1 instead."
+            "CLUSTER_TOKEN, or unset HOST (with uvicorn or fastapi, pass --host 127.0.0.1). On a "
+            "trusted network, you can set ALLOW_INSECURE_BIND=1 instead."
         )

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Annotated, Any, ClassVar, Final, TypeVar
 
 import msgspec
-from fastapi import APIRouter, Path
+from fastapi import APIRouter, Body, Path
 from fastapi.responses import StreamingResponse
 from pydantic import ValidationError
 from starlette.convertors import Convertor, register_url_convertor
@@ -66,7 +66,13 @@ class _NameConvertor(Convertor[str]):
 
 
 register_url_convertor("name", _NameConvertor())
-NodeName = Annotated[str, Path(description="The follower's `NODE_ID`, as shown by `/admin/links`.")]
+NodeName = Annotated[
+    str,
+    Path(
+        description="The follower's `NODE_ID`, as shown by `/admin/links`.",
+        openapi_examples={"follower1": {"value": "follower1"}},
+    ),
+]
 _Data = TypeVar("_Data")
 _decode_dump: Final = msgspec.json.Decoder(dict[str, str]).decode
 _ERRORS = document_errors(MalformedError, UnauthorizedError, NotLeaderError, InternalError)
@@ -91,6 +97,9 @@ def router(node: Node) -> APIRouter:
 
 def _add_settings(routes: APIRouter, node: Node) -> None:
     """Adds the routes for the write quorum and the link delays."""
+    # A fixed example would have to be k=0 to suit every cluster, and one click would then turn off
+    # the wait for followers.
+    example_k = min(node.settings.initial_write_quorum, len(node.settings.follower_urls))
 
     @routes.get("/quorum")
     async def quorum() -> QuorumAnswer:
@@ -98,7 +107,9 @@ def _add_settings(routes: APIRouter, node: Node) -> None:
         return _quorum(node.require_leader())
 
     @routes.post("/quorum", responses=_QUORUM_ERRORS)
-    async def set_quorum(request: QuorumRequest) -> QuorumAnswer:
+    async def set_quorum(
+        request: Annotated[QuorumRequest, Body(examples=[{"write_quorum": example_k}])],
+    ) -> QuorumAnswer:
         """Changes the write quorum k, and responds once the change can no longer be lost.
 
         A higher k takes effect immediately. A k below `floor` (see `/admin/status`) takes effect

@@ -97,7 +97,7 @@ def _add_faults(routes: APIRouter, node: Node) -> None:
 
     @routes.post("/disk", responses=document_errors(MalformedError, TooLargeError))
     async def set_disk(request: DiskState) -> DiskState:
-        """Adds a delay to each disk sync on this node, for fault injection."""
+        """Adds a delay to each disk sync on this node, for fault injection. Needs a `DATA_DIR`."""
         commits = node.replica.group_commit
         if commits is None:
             raise MalformedError(

@@ -190,7 +190,8 @@ KeyPath = Annotated[
         description=(
             "Everything after `/kv/` in the path. A key is non-empty UTF-8 text, and may contain "
             "slashes."
-        )
+        ),
+        openapi_examples={"greeting": {"value": "greeting"}},
     ),
 ]
 IdempotencyKey = Annotated[
@@ -247,15 +248,6 @@ def put(key: KeyPath, body: PutRequest, idempotency_key: IdempotencyKey = None) 
     raise NotImplementedError
 
 
-@documented.delete("/kv/{key}", responses=WRITE_ERRORS)
-def delete(key: KeyPath, idempotency_key: IdempotencyKey = None) -> WriteAnswer:
-    """Deletes a key, and responds once k followers have acknowledged the write.
-
-    Deleting a key that does not exist also succeeds.
-    """
-    raise NotImplementedError
-
-
 @documented.get(
     "/kv/{key}",
     responses=document_errors(
@@ -275,5 +267,14 @@ def get(key: KeyPath, after: After = None, consistency: Consistency = None) -> R
 
     The leader returns the newest committed value. A follower returns the newest value that it has
     received, which may be stale or not yet committed.
+    """
+    raise NotImplementedError
+
+
+@documented.delete("/kv/{key}", responses=WRITE_ERRORS)
+def delete(key: KeyPath, idempotency_key: IdempotencyKey = None) -> WriteAnswer:
+    """Deletes a key, and responds once k followers have acknowledged the write.
+
+    Deleting a key that does not exist also succeeds.
     """
     raise NotImplementedError

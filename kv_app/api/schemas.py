@@ -1,4 +1,7 @@
-"""The requests and responses of the HTTP API, as OpenAPI describes them. No logic."""
+"""The requests and responses of the HTTP API, as OpenAPI describes them. No logic.
+
+Swagger UI sends a request's example as it is, so each must succeed and leave the cluster working.
+"""
 
 from enum import StrEnum
 from typing import Annotated, Literal
@@ -58,6 +61,8 @@ class ErrorBody(BaseModel):
 class PutRequest(BaseModel):
     """The value to write."""
 
+    model_config = ConfigDict(json_schema_extra={"examples": [{"value": "hello"}]})
+
     value: str = Field(
         description=("Any text of up to MAX_VALUE_BYTES bytes in UTF-8. It may be empty.")
     )
@@ -100,7 +105,19 @@ class DeleteOperation(BaseModel):
 class BatchRequest(BaseModel):
     """The operations of a batch."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(
+        extra="forbid",
+        json_schema_extra={
+            "examples": [
+                {
+                    "operations": [
+                        {"op": "put", "key": "color", "value": "blue"},
+                        {"op": "delete", "key": "size"},
+                    ]
+                }
+            ]
+        },
+    )
 
     operations: list[Annotated[PutOperation | DeleteOperation, Field(discriminator="op")]] = Field(
         min_length=1,
@@ -162,7 +179,7 @@ class QuorumAnswer(BaseModel):
 class PromoteRequest(BaseModel, strict=True):
     """The options of a promotion."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(extra="forbid", json_schema_extra={"examples": [{"dry_run": True}]})
 
     members: list[str] = Field(
         default=[],
@@ -290,7 +307,7 @@ class MemberStatus(BaseModel):
 class IsolationState(BaseModel, strict=True):
     """Whether a node is isolated from the other nodes, for fault injection."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(extra="forbid", json_schema_extra={"examples": [{"isolated": False}]})
 
     isolated: bool = Field(description="True if only clients can reach the node.")
 
@@ -298,7 +315,9 @@ class IsolationState(BaseModel, strict=True):
 class DiskState(BaseModel, strict=True):
     """The extra delay of a node's disk, for fault injection."""
 
-    model_config = ConfigDict(extra="forbid")
+    model_config = ConfigDict(
+        extra="forbid", json_schema_extra={"examples": [{"sync_delay_ms": 0}]}
+    )
 
     sync_delay_ms: float = Field(
         ge=0,
@@ -375,6 +394,10 @@ class LinkDelays(BaseModel, strict=True):
 class DelaysRequest(BaseModel, strict=True):
     """New link delays, in milliseconds."""
 
+    model_config = ConfigDict(
+        json_schema_extra={"examples": [{"min_delay_ms": 0, "max_delay_ms": 100}]}
+    )
+
     min_delay_ms: float = Field(ge=0)
     max_delay_ms: float = Field(ge=0)
     links: dict[str, LinkDelays] = Field(
@@ -443,6 +466,8 @@ class LinkState(StrEnum):
 
 class LinkRequest(BaseModel):
     """The new state of a link."""
+
+    model_config = ConfigDict(json_schema_extra={"examples": [{"state": "up"}]})
 
     state: LinkState
 

@@ -11,7 +11,7 @@ from fastapi.openapi.utils import get_openapi
 from starlette.types import Message, Receive, Scope, Send
 
 from kv_app import __version__
-from kv_app.api import admin, batch, failover, keys, metrics, ops, replication
+from kv_app.api import admin, batch, docs, failover, keys, metrics, ops, replication
 from kv_app.api.access import NODES_ONLY, Callers
 from kv_app.api.answers import error_response, install_error_handlers, served_as
 from kv_app.api.requests import PREFIX, declared_as_json
@@ -23,11 +23,17 @@ from kv_app.errors import (
     UnauthorizedError,
 )
 from kv_app.roles.node import Node
-from kv_app.server import docs_page
 from kv_app.server.direct_calls import DirectCalls
 from kv_app.settings import Settings
 
 _READS: Final = frozenset({"GET", "HEAD"})
+# Swagger UI shows the endpoints in this order.
+_TAGS: Final = [
+    {"name": "keys", "description": "Write to the leader, and read from any node."},
+    {"name": "admin", "description": "The write quorum, link delays and replicas. Leader only."},
+    {"name": "operations", "description": "The health, data and metrics of this node."},
+    {"name": "failover", "description": "The status, promotion and faults of this node."},
+]
 
 
 class NodeApp(FastAPI):
@@ -174,10 +180,11 @@ def create_app(
         version=__version__,
         lifespan=lifespan,
         redirect_slashes=False,
+        openapi_url=docs.OPENAPI_PATH,
         docs_url=None,
         redoc_url=None,
     )
-    app.router.routes.append(docs_page.route(lambda: _openapi(app)))
+    app.router.routes.extend(docs.routes())
     app.router.routes.extend(replication.routes(node))
     app.include_router(ops.router(node))
     app.include_router(metrics.router(node))
@@ -198,6 +205,7 @@ def _openapi(app: NodeApp) -> dict[str, Any]:
                 "A replicated key-value store with a write quorum that can be changed while "
                 "it runs."
             ),
+            tags=_TAGS,
             routes=[*keys.documented.routes, *app.routes],
         )
         _drop_framework_errors(document)
@@ -218,8 +226,10 @@ def _drop_framework_errors(document: dict[str, Any]) -> None:
 
 
 def _declare_token(document: dict[str, Any]) -> None:
-    """Marks the endpoints that need the token, for generated clients."""
-    document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
+    """Marks the endpoints that need the token, for generated clients and the "Authorize" button."""
+    document["components"]["securitySchemes"] = {
+        "token": {"type": "http", "scheme": "bearer", "description": "The node's `CLUSTER_TOKEN`."}
+    }
     for operations in document["paths"].values():
         for operation in operations.values():
             if str(UnauthorizedError.http_status) in operation["responses"]:

@@ -381,10 +381,10 @@ async def test_health_and_readiness_of_a_leader_alone():
         assert (await client.get("/ready")).json() == {"status": "ready", "role": "leader"}
 
 
-async def test_quorum_beyond_the_followers_makes_a_leader_unready_and_refuses_its_writes():
+async def test_quorum_beyond_the_followers_makes_a_leader_unready_and_refuses_its_writes(tmp_path):
     """Both say why, and a change of k mends it."""
     async with serving(
-        write_quorum=2, request_timeout_s=3600.0
+        write_quorum=2, data_dir=tmp_path, request_timeout_s=3600.0
     ) as client:  # at once: no follower can help
         for method in ("GET", "OPTIONS"):  # the latter is how HAProxy asks by default
             answer = await client.request(method, "/ready")
@@ -486,7 +486,7 @@ async def test_delays_are_changed_for_the_writes_to_come():
 @pytest.mark.parametrize(
     ("method", "path", "code"),
     [
-        ("GET", "/", "unknown_path"),
+        ("POST", "/", "method_not_allowed"),
         ("GET", "/kvs", "unknown_path"),
         ("POST", "/replicate", "unknown_path"),
         ("GET", "/health/", "unknown_path"),

@@ -55,9 +55,9 @@ async def test_follower_with_half_a_snapshot_of_another_cluster_is_not_taken_for
 @pytest.mark.parametrize(
     ("settings", "is_told"),
     [
-        (Settings(write_quorum=2, is_write_quorum_set=True), True),
-        (Settings(write_quorum=1, is_write_quorum_set=True), False),
-        (Settings(write_quorum=2), False),
+        (Settings(follower_urls=("http://f1:1",), write_quorum=2, is_write_quorum_set=True), True),
+        (Settings(follower_urls=("http://f1:1",), write_quorum=1, is_write_quorum_set=True), False),
+        (Settings(follower_urls=("http://f1:1",), write_quorum=2), False),
     ],
     ids=["another k", "the same k", "the default"],
 )

@@ -80,7 +80,7 @@ REQUESTS = {
     "get of what was deleted": request("GET", "/kv/a"),
     "batch": request("POST", "/kv", BATCH, JSON),
     "batch that is none": request("POST", "/kv", "{}", JSON),
-    "batch of a form": request("POST", "/kv", BATCH),
+    "batch without a content type": request("POST", "/kv", BATCH),
     "get of all keys": request("GET", "/kv"),
     "something else": request("GET", "/health/live"),
     "put before the last": put("8") + put("9"),
@@ -148,7 +148,7 @@ async def test_connection_answers_as_the_application_does():
         assert answer == other
         # "ab -k" looks for the one alone, and would go on where the other ends the connection.
         assert not (b"\r\nkeep-alive: " in answer and b"\r\nconnection: close" in answer)
-    assert taken == 14
+    assert taken == 15
 
 
 @settings(max_examples=NODES)

@@ -1,5 +1,6 @@
 """A node under ``uvicorn kv_app.main:app``: it knows where it listens, or refuses to start."""
 
+import logging
 from typing import Any, cast
 
 import pytest
@@ -34,6 +35,15 @@ def _own_environment(monkeypatch):
         "KEEP_ALIVE_S",
     ):
         monkeypatch.delenv(name, raising=False)
+
+
+@pytest.fixture(autouse=True)
+def _restore_log_level():
+    """Under uvicorn, loading the application sets it."""
+    logger = logging.getLogger("kv_app")
+    level = logger.level
+    yield
+    logger.setLevel(level)
 
 
 def test_node_advertises_where_uvicorn_listens(monkeypatch):
@@ -138,3 +148,10 @@ def test_application_that_nobody_serves_goes_by_its_environment(monkeypatch):
     monkeypatch.setenv("PORT", "8200")
     assert isinstance(main.app, NodeApp)
     assert main.app.node.settings.advertise_url == "http://127.0.0.1:8200"
+
+
+def test_application_is_listed_for_the_fastapi_command():
+    """``fastapi dev kv_app/main.py`` searches ``dir`` of the module."""
+    from kv_app import main  # noqa: PLC0415  as that command does
+
+    assert "app" in dir(main)
