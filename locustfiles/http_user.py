@@ -2,7 +2,7 @@
 
     quorumeter sweep -f locustfiles/http_user.py --k 0,3
     quorumeter web -f locustfiles/http_user.py
-    locust -f locustfiles/http_user.py --host http://127.0.0.1:8000 --web-host 127.0.0.1
+    locust -f locustfiles/http_user.py --web-host 127.0.0.1
 
 Each user waits for its response before it sends the next request (a closed loop), so a slow store
 gets fewer requests.

@@ -1,6 +1,6 @@
 """A mix of reads and writes, to measure whether the write quorum also slows down reads.
 
-    locust -f locustfiles/mixed.py --host http://127.0.0.1:8000 --read-share 0.95
+    locust -f locustfiles/mixed.py --read-share 0.95
 
 `--read-from followers` distributes reads across the followers. A follower may return stale data.
 This workload measures only the latency of reads, not their staleness.

@@ -1,6 +1,6 @@
 """A small fixed workload: 100 writes to 10 keys, from 10 concurrent clients.
 
-    locust -f locustfiles/seed_workload.py --host http://127.0.0.1:8000 --headless
+    locust -f locustfiles/seed_workload.py --headless
 
 To change these numbers, pass `--total-requests`, `--record-count` and `--users`, or set the
 environment variables `TOTAL_WRITES`, `KEY_COUNT` and `WRITE_CONCURRENCY`.

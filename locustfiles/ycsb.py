@@ -1,6 +1,6 @@
 """The YCSB core workloads, to measure the cost of a write quorum for common operation mixes.
 
-    locust -f locustfiles/ycsb.py --host http://127.0.0.1:8000 --workload ycsb-b
+    locust -f locustfiles/ycsb.py --workload ycsb-b
 
 | workload | operations | key distribution |
 | :-- | :-- | :-- |

@@ -21,6 +21,8 @@ MAX_SECONDS = 7 * 24 * 3600.0
 MIN_VALUE_BYTES = 10 + 6 + 1 + 10
 MAX_VALUE_BYTES = 1024 * 1024
 DEFAULT_ENGINE = "kv"
+# The built-in store's leader in Docker Compose.
+DEFAULT_HOST = "http://127.0.0.1:8000"
 Arrivals = Literal["constant", "poisson"]
 ReadFrom = Literal["leader", "followers"]
 RequestDistribution = Literal["default", "uniform", "zipfian", "latest", "hotspot"]
@@ -54,7 +56,8 @@ def _setting(default: Any, option: str, help_text: str, group: int = _KEYS, **mo
     Args:
         default: values have its type, unless ``more`` has a function to `parse` them.
         option: of Locust's command line; the field of the web form has the same name.
-        help_text: for both, and for the option of `quorumeter sweep`.
+        help_text: for both, and for the option of `quorumeter sweep`. The form puts it in
+            parentheses, so it has none of its own.
         group: where the web form shows it.
         more: the valid values, as `low` and `high` or as `choices`. In texts `noun` describes valid
             values, `unit` numbers, and `usual` a sweep's default if that differs.
@@ -102,7 +105,7 @@ class LoadSettings:
     arrivals: Arrivals = _setting(
         "constant",
         "--arrivals",
-        "Whether requests at a fixed rate are evenly spaced (constant) or random (poisson)",
+        "Spacing of requests at a fixed rate: constant is even, and poisson is random",
         _SELDOM,
         choices=get_args(Arrivals),
     )
@@ -118,7 +121,7 @@ class LoadPlan(LoadSettings):
     write_quorum: int | None = _setting(
         None,
         "--write-quorum",
-        "Write quorum to set on the leader at the start (leave empty to keep the current one)",
+        "The k to set on the leader at the start; leave empty to keep the current one",
         _TIME,
         parse=_parse_quorum,
         low=0,
@@ -127,7 +130,8 @@ class LoadPlan(LoadSettings):
     rate_per_s: float = _setting(
         100.0,
         "--rate",
-        "Requests per second (0 runs a closed loop, in which each user waits for each response)",
+        "Requests per second, whatever the number of users; 0 runs a closed loop, in which each "
+        "user waits for each response",
         _TIME,
         low=0,
         high=1_000_000.0,
@@ -138,7 +142,7 @@ class LoadPlan(LoadSettings):
     duration_s: float = _setting(
         0.0,
         "--duration",
-        "Measured time in seconds (0 runs until stopped)",
+        "Measured time in seconds; 0 runs until stopped",
         _TIME,
         low=0,
         high=MAX_SECONDS,
@@ -146,7 +150,7 @@ class LoadPlan(LoadSettings):
     total_requests: int = _setting(
         0,
         "--total-requests",
-        "Stop after this many requests (0 means no limit)",
+        "Stop after this many requests; 0 means no limit",
         _TIME,
         low=0,
         high=10**12,
@@ -157,7 +161,7 @@ class LoadPlan(LoadSettings):
     max_in_flight: int = _setting(
         0,
         "--max-in-flight",
-        "Maximum outstanding requests per process (0 allows as many as are sent in six seconds)",
+        "Maximum outstanding requests per process; 0 allows as many as are sent in six seconds",
         _SELDOM,
         low=0,
         high=1_000_000,
@@ -165,7 +169,7 @@ class LoadPlan(LoadSettings):
     seed: int = _setting(
         1,
         "--load-seed",
-        "Random seed for arrival times, keys and (together with --trial) values",
+        "Random seed for arrival times, keys and, together with --trial, values",
         _SELDOM,
         low=0,
         high=2**63 - 1,

@@ -25,7 +25,13 @@ from werkzeug.datastructures import ImmutableMultiDict
 from orchestration.compat import renamed
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.live import Offered, Steering
-from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan, Share, sizes_text
+from orchestration.load.contract.plan import (
+    DEFAULT_ENGINE,
+    DEFAULT_HOST,
+    LoadPlan,
+    Share,
+    sizes_text,
+)
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import (
@@ -52,6 +58,7 @@ from orchestration.load.sending.sockets import open_client
 from orchestration.text import series
 
 if TYPE_CHECKING:
+    from argparse import Namespace
     from collections.abc import Callable, Mapping
 
     from flask import Flask
@@ -148,6 +155,9 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
         return
     if OLD_WORDS:
         logger.warning("%s", renamed.warning(OLD_WORDS))
+    environment.host = environment.host or _host_of_users(environment)
+    if options is not None:
+        _let_users_select_closed_loop(options)
     _state(environment).origin = origin_of(environment.host)
     if web_ui is not None and web_ui.app is not None:
         cluster_page.serve(web_ui, partial(_steer, environment))
@@ -163,6 +173,30 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
         except ValueError as error:
             logger.error("%s", error)  # noqa: TRY400 - a sentence for the user, no traceback
             sys.exit(USAGE_EXIT_CODE)
+
+
+def _host_of_users(environment: Environment) -> str | None:
+    """The host of a `KvUser` without --host: that of its class, or else the default.
+
+    Locust gives the environment's host to every class, so there is none if the classes disagree.
+    """
+    # The default host goes with the default of --engine, which Quorumeter itself always passes.
+    is_engine_chosen = getattr(environment.parsed_options, "is_engine_chosen", True)
+    default = None if is_engine_chosen else DEFAULT_HOST
+    users = environment.user_classes
+    hosts = {user.host or default for user in users if hasattr(user, "next_request")}
+    of_others = {user.host for user in users if user.host}
+    return hosts.pop() if len(hosts) == 1 and of_others <= hosts else None
+
+
+def _let_users_select_closed_loop(options: Namespace) -> None:
+    """At a fixed rate, --users would change nothing."""
+    if options.num_users and not getattr(options, "is_rate_chosen", True):
+        options.rate = 0.0
+        logger.info(
+            "--users selects a closed loop, in which each user waits for each response. For a "
+            "fixed number of requests per second, pass --rate."
+        )
 
 
 def _fill_form(environment: Environment, web_ui: WebUI) -> dict[str, Any]:
@@ -267,7 +301,7 @@ def _checked_plan(
     environment: Environment, values: dict[str, Any], host: str | None
 ) -> tuple[LoadPlan, str]:
     if not host:
-        msg = "No host was specified. Pass the leader's URL, such as --host http://127.0.0.1:8000."
+        msg = f"No host was specified. Pass the leader's URL, such as --host {DEFAULT_HOST}."
         raise ValueError(msg)
     _client_opener(environment)(values.get("engine", DEFAULT_ENGINE), host)
     return plan_from(values), host

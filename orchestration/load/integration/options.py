@@ -52,6 +52,8 @@ def add_options(
         keywords: dict[str, Any] = {"type": _checked(name, setting)}
         if "choices" in metadata:
             keywords["choices"] = list(metadata["choices"])
+        if name == "rate":
+            keywords["action"] = _Chosen
         parser.add_argument(
             metadata["option"],
             default=plan_defaults[metadata["option"]],
@@ -66,6 +68,7 @@ def add_options(
     # The form must not set the next two: a request could import any module, or write anywhere.
     parser.add_argument(
         "--engine",
+        action=_Chosen,
         default=DEFAULT_ENGINE,
         help="Database driver: an engine name such as kv or postgres, or your own Python module",
         include_in_web_ui=False,
@@ -76,7 +79,23 @@ def add_options(
         help="Directory for exact results and the timeline. By default, only a summary is logged",
         include_in_web_ui=False,
     )
+    parser.set_defaults(is_rate_chosen="rate" in defaults, is_engine_chosen="engine" in defaults)
     parser.set_defaults(**renamed.settings(defaults, renamed.LOAD_SETTINGS))
+
+
+class _Chosen(argparse.Action):
+    """Stores a value, and notes in ``is_NAME_chosen`` that it was given: it may be the default."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: object,
+        option_string: str | None = None,
+    ) -> None:
+        del parser, option_string
+        setattr(namespace, self.dest, values)
+        setattr(namespace, f"is_{self.dest}_chosen", True)
 
 
 class _OldName(argparse.Action):

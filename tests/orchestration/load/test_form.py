@@ -2,6 +2,7 @@
 
 import pytest
 
+from orchestration.load.integration.options import FORM_FIELDS, SETTINGS
 from orchestration.load.integration.web_guard import (
     hidden_fields,
     origin_of,
@@ -129,3 +130,8 @@ def test_two_addresses_are_one_server_if_host_and_port_are(
 def test_a_database_address_can_name_its_server_in_other_places(url, other):
     """Without an origin, the store of the start would not get the token either."""
     assert origin_of(url) not in {None, origin_of(other)}
+
+
+def test_labels_do_not_nest_parentheses():
+    """Locust's form puts each help text in parentheses."""
+    assert not [name for name in FORM_FIELDS if "(" in SETTINGS[name].metadata["help"]]

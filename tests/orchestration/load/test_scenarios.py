@@ -14,6 +14,7 @@ import httpx
 import pytest
 
 from orchestration.load.contract.results import read_trial
+from orchestration.system.network import free_ports
 
 LOCUSTFILES = Path(__file__).parents[3] / "locustfiles"
 LIMIT_S = 20.0
@@ -136,6 +137,87 @@ def test_old_options_work_and_warn_once(leader_url, tmp_path):
     assert read_trial(tmp_path / "out", 1).offered == 20
 
 
+@pytest.mark.parametrize("processes", [[], ["--processes", "2"]], ids=["local", "workers"])
+def test_users_without_a_rate_form_a_closed_loop(processes, leader_url, tmp_path):
+    if processes:
+        if sys.platform == "win32":
+            pytest.skip("Locust cannot fork on Windows")
+        port = str(free_ports(1)[0])
+        processes = [
+            *processes,
+            "--master-bind-host=127.0.0.1",
+            "--master-bind-port",
+            port,
+            "--master-port",
+            port,
+        ]
+    done = locust(
+        *("-f", str(LOCUSTFILES / "writes.py"), "--headless", "--host", leader_url, *processes),
+        *("-u", "4", "-r", "4", "--warmup", "0", "--duration", "0.5", "--results-dir", "out"),
+        folder=tmp_path,
+    )
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.count("--users selects a closed loop") == 1
+    assert "add no load" not in done.stderr
+    assert read_trial(tmp_path / "out", 2 if processes else 1).offered > 50
+
+
+# It prints the settings with which the load would start, and exits before anything is sent.
+SETTINGS = """
+import os
+from locust import events
+from orchestration.load.user import KvUser
+
+class Mine(KvUser):
+    {body}
+    def next_request(self):
+        return self.write()
+
+@events.init.add_listener
+def show(environment, **_):
+    print(environment.host, environment.parsed_options.rate, flush=True)
+    os._exit(0)
+"""
+
+
+def settings_of(folder, *options, body=""):
+    (folder / "mine.py").write_text(SETTINGS.format(body=body))
+    done = locust("-f", "mine.py", "--headless", *options, folder=folder)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.split()
+
+
+@pytest.mark.parametrize(
+    ("body", "options", "host"),
+    [
+        ("", [], "http://127.0.0.1:8000"),
+        ("host = 'http://127.0.0.1:1'", [], "http://127.0.0.1:1"),
+        ("host = 'http://127.0.0.1:1'", ["-H", "http://127.0.0.1:2"], "http://127.0.0.1:2"),
+    ],
+)
+def test_host_is_the_option_or_that_of_the_class_or_composes_leader(body, options, host, tmp_path):
+    assert settings_of(tmp_path, *options, body=body) == [host, "100.0"]
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [["checkout.py", "--engine", "postgres"], ["checkout.py"], ["writes.py", "--engine", "valkey"]],
+)
+def test_other_databases_have_no_default_host(arguments, tmp_path):
+    name, *options = arguments
+    done = locust("-f", str(LOCUSTFILES / name), "--headless", *options, folder=tmp_path)
+    assert done.returncode == 2
+    assert "No host was specified" in done.stderr
+
+
+def test_rate_counts_as_chosen_wherever_it_is_set(tmp_path):
+    """Even if it equals the default."""
+    assert settings_of(tmp_path, "-u", "5")[1] == "0.0"
+    assert settings_of(tmp_path, "-u", "5", body="option_defaults = {'rate': '100'}")[1] == "100.0"
+    (tmp_path / "locust.conf").write_text("rate = 100\n")
+    assert settings_of(tmp_path, "-u", "5")[1] == "100.0"
+
+
 def test_additional_users_add_no_load_and_cause_a_warning(leader_url, tmp_path):
     """In an open loop, only the rate determines the load."""
     done = locust(
@@ -154,7 +236,6 @@ def test_additional_users_add_no_load_and_cause_a_warning(leader_url, tmp_path):
     [
         (["--record-count=many"], "--record-count must be a whole number, not 'many'"),
         (["--host=ftp://x"], "'ftp://x' is not a valid node URL"),
-        ([], "Pass the leader's URL"),
     ],
 )
 @pytest.mark.extended  # it starts Locust

@@ -194,19 +194,24 @@ def test_form_begins_with_the_main_options(untouched):
     assert not store.heard
 
 
-def test_k_and_rate_come_first_and_no_field_is_collapsed(tmp_path, store, require_program):
+def test_form_shows_host_k_and_rate_without_scrolling_and_in_tab_order(
+    tmp_path, store, require_program
+):
     """This runs in a browser, because the layout depends on Locust's internal names."""
     chromium = require_program("chromium", "chromium-browser")
     command = [chromium, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     command += [f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=20000"]
+    command.append("--window-size=1366,768")
     with web_ui(tmp_path, store, locustfile=MEASURED) as url:
         page = subprocess.run(
             [*command, url], capture_output=True, text=True, timeout=120, check=True
         ).stdout
     title = page.partition("<title>")[2].partition("</title>")[0]
-    names = [name for _, _, name in sorted(json.loads(html.unescape(title)))]
-    assert names[:4] == ["writeQuorum", "rate", "userCount", "spawnRate"]
-    assert {"warmup", "recordCount", "loadSeed", "host"} <= {*names}
+    places = json.loads(html.unescape(title))  # in the order of the document, which Tab follows
+    assert places == sorted(places)
+    tops = {name: top for top, _, name in places}
+    assert max(tops[name] for name in ("userCount", "host", "writeQuorum", "rate")) < 500
+    assert {"warmup", "recordCount", "loadSeed", "runTime"} <= {*tops}
 
 
 def test_form_sets_no_option_that_it_does_not_show(untouched, tmp_path):
