@@ -1,4 +1,4 @@
-"""Quorumeter's tasks. Each installs what it needs. Run one with: nox -s NAME -- ARGUMENTS
+"""Quorumeter's tasks. Each installs what it needs; `nox -s NAME -- ARGUMENTS` runs one.
 
 For users: sweep, web, tests, chaos, saturate, engines, gallery and docs.
 The sessions after these are for contributors.

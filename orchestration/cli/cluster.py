@@ -28,11 +28,12 @@ from orchestration.text import series
             "Start a cluster on fixed ports that stores its data on disk."
         ),
     },
+    usual=("--k", "--followers", "--delay", "--engine", "--in", "--port", "--data-dir"),
     groups={
         "Cluster": cluster_group(
             cluster_options.quorum(
-                "Initial write quorum: the number of followers that must acknowledge a write. "
-                "Default: 1 (3 in Docker Compose)."
+                "Initial write quorum. It is the number of followers that must acknowledge a "
+                "write. Default: 1 (3 in Docker Compose)."
             )
         ),
         "Options": (
@@ -166,7 +167,7 @@ _OBSERVABLE_ACKS = {
     groups={
         "Options": (
             Option(
-                "--duration",
+                *options.DURATION_NAMES,
                 "duration_s",
                 type=Parsed("TIME", limits.WATCHED.parse),
                 default="1m",
@@ -211,6 +212,15 @@ def estimate(url: str, **chosen: Any) -> int:
             "A leader in zone a, and one follower in each of zones a, b and c."
         ),
     },
+    usual=(
+        "--k",
+        "--followers",
+        "--delay",
+        "--leader-zone",
+        "--engine",
+        "--writes-per-s",
+        "--json",
+    ),
     groups={
         "Cluster": cluster_group(cluster_options.quorums("all"), delay="0:100"),
         "Assumptions": (
@@ -302,16 +312,10 @@ node_option = Option(
             Option(
                 "--force",
                 is_flag=True,
-                help="Promote even if too few nodes are reachable. Use this only if the other "
-                "nodes are permanently lost. Writes that exist only on those nodes are lost.",
+                help="Promote even if too few nodes are reachable, which loses the writes that "
+                "exist only on the others. Use this only if those nodes are permanently lost.",
             ),
-            Option(
-                "--k",
-                "-k",
-                "quorum",
-                type=Parsed("K", limits.FOLLOWERS.parse),
-                help="Write quorum under the new leader. Default: unchanged.",
-            ),
+            cluster_options.quorum("Write quorum under the new leader. Default: unchanged."),
             node_option,
             options.json,
         )
@@ -362,16 +366,29 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
 
 @command(
     examples={
-        "quorumeter web --followers 3": "Explore the built-in store.",
+        "quorumeter web -f locustfile.py --followers 3": (
+            "Run your locustfile on the built-in store. Without -f, the load is writes."
+        ),
         "quorumeter web --engine postgres --followers 2 --delay 1:20": (
             "Explore a local PostgreSQL cluster with two standbys."
         ),
     },
+    usual=(
+        "--locustfile",
+        "--host",
+        "--k",
+        "--followers",
+        "--delay",
+        "--engine",
+        "--attach",
+        "--web-port",
+        "--web-host",
+    ),
     groups={
         "Cluster": cluster_group(
             cluster_options.quorum(
-                "Initial write quorum: the number of followers that must acknowledge a write. You "
-                "can change it on the page."
+                "Initial write quorum, which the page can change. It is the number of followers "
+                "that must acknowledge a write."
             )
         ),
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
@@ -390,9 +407,9 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
             Option(
                 "--web-host",
                 metavar="ADDRESS",
-                help="Address to listen on, such as 0.0.0.0, so that other people can watch. The "
-                "controls then require the secret in the printed URL. Default: 127.0.0.1, without "
-                "a secret.",
+                help="Address to listen on, such as 0.0.0.0. Other people can then watch, and the "
+                "controls require the secret in the printed URL. Default: 127.0.0.1, without a "
+                "secret.",
             ),
         ),
     },

@@ -38,6 +38,7 @@ from orchestration.text import series
 
 SIZED_ENGINES = series(name for name, engine in ENGINES.items() if engine.axis == "size")
 USUAL_DELAY = "0:100 for kv, 0 for other engines"
+_K_NAMES = ("--k", "-k", "--quorum")
 
 
 def cluster_group(
@@ -55,8 +56,9 @@ def cluster_group(
         Option(
             "--engine",
             type=Parsed("NAME", parse_engine, choices=[*ENGINES, *ENGINE_ALIASES]),
-            help=f"Database: kv (the built-in store), {series(others, 'or')}. `quorumeter engines` "
-            "shows which are installed, including those of other packages. Default: kv.",
+            help="Database, such as kv (built in) or postgres. The choices are kv, "
+            f"{series(others)}. `quorumeter engines` shows which are installed, including those of "
+            "other packages. Default: kv.",
         ),
         quorum_option,
         *layout(followers=f"{DEFAULT_FOLLOWERS} (see --size for {SIZED_ENGINES})", delay=delay),
@@ -97,8 +99,8 @@ def cluster_group(
             "--in",
             "place",
             type=Choice(["local", "compose"]),
-            help="Run the nodes as local processes or, for kv only, in Docker Compose. Default: "
-            "local.",
+            help="Run the nodes as processes or in Docker Compose. Compose is for kv only. "
+            "Default: local.",
         ),
     )
 
@@ -168,13 +170,12 @@ def warned(request: T, warnings: list[str]) -> T:
 
 def quorum(help_text: str) -> Option:
     """Return --k for a command that takes a single write quorum."""
-    return Option("--k", "-k", "quorum", type=Parsed("K", limits.FOLLOWERS.parse), help=help_text)
+    return Option(*_K_NAMES, "quorum", type=Parsed("K", limits.FOLLOWERS.parse), help=help_text)
 
 
 def quorums(default: str = "every k that the engine supports") -> Option:
     return Option(
-        "--k",
-        "-k",
+        *_K_NAMES,
         "quorums",
         metavar="LIST",
         help="Write quorums, such as 2, 0-3 or 0-2,5. k is the number of followers that must "
@@ -194,8 +195,8 @@ def layout(
             "--delay",
             "links",
             type=Parsed("MS:MS", parse_links),
-            help="Round-trip time from the leader to the followers in ms: a range such as 1:2, or "
-            "a file with the output of ping. Pass one value for all followers, or a list with one "
+            help="Round-trip time to the followers in ms, such as 1:2. A value is a range, or a "
+            "file with the output of ping. Pass one value for all followers, or a list with one "
             "per follower, such as 1:2,30:40. A value can name its zone, as in a=0.3:0.6,b=1:2. "
             f"Default: {delay}.",
         ),

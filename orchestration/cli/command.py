@@ -1,10 +1,11 @@
-"""Extends click's commands with grouped help, examples, hidden aliases and hints.
+"""Extends click's commands with grouped and short help, examples, hidden aliases and hints.
 
 The cloup library also groups options and commands, but importing it would make every command,
 including --help, start a quarter slower.
 """
 
 import copy
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -12,10 +13,12 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
+from orchestration.cli import hints
 from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.engines.interface import registry
 from orchestration.errors import MEANINGS, UsageError
+from orchestration.shell import quote
 from orchestration.text import series
 
 _OLD_WORDS: Final = f"{__name__}.old_words"
@@ -30,10 +33,26 @@ class Option(click.Option):
         super().__init__([*names, *old_names], **settings)
         self.old_names = old_names
 
-    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
+    @property
+    def shown_names(self) -> list[str]:
+        return [name for name in self.opts if name not in self.old_names]
+
+    def get_help_record(self, ctx: click.Context) -> tuple[str, str]:
+        return self._term(ctx, self.shown_names), self.help or ""
+
+    def get_short_record(self, ctx: click.Context) -> tuple[str, str]:
+        """Return the row for -h: the first two names, and the first sentence."""
+        return self._term(ctx, self.shown_names[:2]), _first_sentence(self.help or "")
+
+    def _term(self, ctx: click.Context, names: list[str]) -> str:
         shown = copy.copy(self)
-        shown.opts = [name for name in self.opts if name not in self.old_names]
-        return click.Option.get_help_record(shown, ctx)
+        shown.opts = names
+        term, _ = click.Option.get_help_record(shown, ctx) or ("", "")
+        return term
+
+
+def _first_sentence(text: str) -> str:
+    return re.split(r"(?<=\.) ", text)[0]
 
 
 def _unbreakable(text: str) -> str:
@@ -56,9 +75,6 @@ class _Formatter(click.HelpFormatter):
 class _Context(click.Context):
     formatter_class = _Formatter
 
-    def __init__(self, *arguments: Any, **settings: Any) -> None:
-        super().__init__(*arguments, **{"help_option_names": ["-h", "--help"], **settings})
-
 
 def _write_section(
     formatter: click.HelpFormatter, heading: str, rows: Iterable[tuple[str, str]], width: int
@@ -69,6 +85,45 @@ def _write_section(
         formatter.write_dl(padded, col_max=width)
 
 
+def _write_examples(formatter: click.HelpFormatter, examples: Sequence[tuple[str, str]]) -> None:
+    with formatter.section("Examples" if len(examples) > 1 else "Example"):
+        indent = " " * formatter.current_indent
+        for line, description in examples:
+            formatter.write(f"{indent}# {description}\n{indent}{line}\n")
+
+
+def _print_short_help(ctx: click.Context, _: click.Parameter, is_wanted: bool) -> None:  # noqa: FBT001 - click's callback
+    """Print one screen: the summary, the first example, and the usual options or commands."""
+    command = ctx.command
+    if not is_wanted or ctx.resilient_parsing or not isinstance(command, Command | Program):
+        return
+    formatter = ctx.make_formatter()
+    command.format_usage(ctx, formatter)
+    formatter.write_paragraph()
+    with formatter.indentation():
+        formatter.write_text(_summary_of(command))
+    _write_examples(formatter, [*command.examples.items()][:1])
+    command.format_usual(ctx, formatter)
+    formatter.write_paragraph()
+    formatter.write_text(f"`{ctx.command_path} --help` shows all options and details.")
+    click.echo(formatter.getvalue(), nl=False)
+    ctx.exit()
+
+
+_SHORT_HELP: Final = Option(
+    "-h",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_print_short_help,
+    help="Show a summary on one screen and exit.",
+)
+
+
+def _summary_of(command: click.Command) -> str:
+    return (command.help or "").partition("\n")[0]
+
+
 class Command(click.Command):
     """A command with examples and groups of options.
 
@@ -76,8 +131,9 @@ class Command(click.Command):
     append a user's options to its own.
 
     Args:
-        examples: command lines, each with a sentence that describes it.
+        examples: command lines, each with a sentence that describes it. -h shows the first.
         groups: the options by heading, in the order in which the help lists them.
+        usual: the options that -h shows, each with its first sentence; by default all.
         terms: further definition lists for the help, by heading.
     """
 
@@ -90,26 +146,44 @@ class Command(click.Command):
         *,
         examples: Mapping[str, str],
         groups: Mapping[str, Sequence[Option]] | None = None,
+        usual: Sequence[str] = (),
         terms: Mapping[str, Mapping[str, str]] | None = None,
         **settings: Any,
     ) -> None:
         super().__init__(name, **settings)
         self.examples, self.groups, self.terms = examples, groups or {"Options": ()}, terms or {}
-        self.params += [option for group in self.groups.values() for option in group]
+        self.options = {o.opts[0]: o for group in self.groups.values() for o in group}
+        self.usual = usual or [*self.options]
+        self.params += self.options.values()
 
     @property
     def summary(self) -> str:
         """The first line of the help, for the list of commands."""
-        return (self.help or "").partition("\n")[0]
+        return _summary_of(self)
+
+    @property
+    def shown_names(self) -> set[str]:
+        """All names of options that the help shows."""
+        return {"--help"}.union(*(option.shown_names for option in self.options.values()))
+
+    def get_params(self, ctx: click.Context) -> list[click.Parameter]:
+        return [*super().get_params(ctx), _SHORT_HELP]
+
+    def format_usual(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the usual options or, if there are none, the terms that the arguments take."""
+        if rows := [self.options[name].get_short_record(ctx) for name in self.usual]:
+            heading = "Options" if len(rows) == len(self.options) else "Usual options"
+            _write_section(formatter, heading, rows, max(len(term) for term, _ in rows))
+            return
+        for heading, meanings in self.terms.items():
+            rows = [(term, _first_sentence(text)) for term, text in meanings.items()]
+            _write_section(formatter, heading, rows, max(map(len, meanings)))
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Examples" if len(self.examples) > 1 else "Example"):
-            indent = " " * formatter.current_indent
-            for line, description in self.examples.items():
-                formatter.write(f"{indent}# {description}\n{indent}{line}\n")
+        _write_examples(formatter, [*self.examples.items()])
         groups = {heading: [*options] for heading, options in self.groups.items()}
         last_group: list[Any] = [*groups.values()][-1]
-        last_group.append(self.get_help_option(ctx))
+        last_group += [_SHORT_HELP, self.get_help_option(ctx)]
         for heading, options in groups.items():
             rows = filter(None, (option.get_help_record(ctx) for option in options))
             _write_section(formatter, heading, rows, _TERM_WIDTH)
@@ -135,7 +209,10 @@ class Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         names = {name for param in self.params for name in param.opts}
         args = renamed.arguments(args, names, ctx.meta.setdefault(_OLD_WORDS, {}))
-        _, _, order = self.make_parser(ctx).parse_args(list(args))
+        try:
+            _, _, order = self.make_parser(ctx).parse_args(list(args))
+        except click.NoSuchOption as problem:
+            raise self._unknown(ctx, problem.option_name, args) from None
         for param, times in Counter(order).items():
             is_single = isinstance(param, click.Option) and not (param.multiple or param.is_flag)
             if is_single and times > 1:
@@ -145,6 +222,31 @@ class Command(click.Command):
         if extra and not ctx.resilient_parsing:
             raise self._unexpected(extra[0], names)
         return extra
+
+    def _unknown(self, ctx: click.Context, first: str, args: Sequence[str]) -> UsageError:
+        """Return the error for an unknown option.
+
+        A command line that was written for Locust has several, so each of those gets a line.
+        """
+        flags = {name for o in self.options.values() if o.is_flag for name in o.opts}
+        with_value = self.shown_names - flags
+        typed = [
+            word.partition("=")[0]
+            for before, word in zip(["", *args], args, strict=False)
+            if before not in with_value
+        ]
+        others = [word for word in typed if word in hints.ADVICE.keys() - self.shown_names]
+        commands = getattr(ctx.find_root().command, "commands", {})
+        of_commands = {name: command.shown_names for name, command in commands.items()}
+        usage = f"Run `quorumeter {self.name} --help` for usage."
+        if "--locust-options" in self.options:
+            usage += " If your locustfile defines it, pass it within --locust-options."
+        lines = [
+            f"{self.name} has no option {option}. "
+            f"{hints.for_option(option, self.shown_names, of_commands) or usage}"
+            for option in dict.fromkeys([first, *others])
+        ]
+        return UsageError("\n".join(lines))
 
     def _unexpected(self, argument: str, option_names: set[str]) -> UsageError:
         """Return the error for an extra argument, with the option that was probably left out."""
@@ -156,12 +258,14 @@ class Command(click.Command):
                 hint = f"Put {min(for_urls)} before it."
             return UsageError(f"Unexpected URL among the arguments. {hint}")
         fits = {
+            "--locust-options": argument.isidentifier() and argument[0].isupper(),  # a user class
+            "-f": argument.endswith(".py"),
             "--scenario": argument in shipped_scenarios() or argument.endswith(".toml"),
             "--engine": limits.canonical(argument) in registry.ENGINES,
         }
         for option, is_likely in fits.items():
             if is_likely and option in option_names:
-                hint = f"Did you mean {option} {argument}?"
+                hint = f"Did you mean {option} {quote(argument)}?"
         return UsageError(f"Unexpected argument {argument!r}. {hint}")
 
 
@@ -171,16 +275,36 @@ def command(name: str | None = None, **settings: Any) -> Callable[[Callable[...,
 
 
 class Program(click.Group):
-    """The top-level command, whose help lists the commands in ``sections`` and the exit codes."""
+    """The top-level command, whose help lists the commands in ``sections`` and the exit codes.
+
+    -h shows the first of the ``examples``, and the summaries of the ``usual`` commands only.
+    """
 
     context_class = _Context
 
     def __init__(
-        self, name: str | None, *, sections: Mapping[str, Sequence[Command]], **settings: Any
+        self,
+        name: str | None,
+        *,
+        sections: Mapping[str, Sequence[Command]],
+        usual: Sequence[Command],
+        examples: Mapping[str, str],
+        **settings: Any,
     ) -> None:
         commands = [command for section in sections.values() for command in section]
         super().__init__(name, commands=commands, **settings)
-        self.sections = sections
+        self.sections, self.usual, self.examples = sections, usual, examples
+
+    def get_params(self, ctx: click.Context) -> list[click.Parameter]:
+        return [*super().get_params(ctx), _SHORT_HELP]
+
+    def format_usual(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        del ctx
+        rows = [(command.name or "", command.summary) for command in self.usual]
+        _write_section(formatter, "Usual commands", rows, max(len(name) for name, _ in rows))
+        with formatter.section("Other commands"):
+            others = (name for name, command in self.commands.items() if command not in self.usual)
+            formatter.write_text(", ".join(others))
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Read ``help [COMMAND]`` as ``[COMMAND] --help``, and ``version`` as ``--version``."""
@@ -191,7 +315,19 @@ class Program(click.Group):
                 args = [name, "--help"]
             case ["version", *_]:
                 args = ["--version"]
-        return super().parse_args(ctx, args)
+            case words if not (self.commands.keys() & words or ctx.resilient_parsing):
+                _refuse_locustfile(words)
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as problem:
+            commands = (command for section in self.sections.values() for command in section)
+            known = {*hints.ADVICE}.union(*(command.shown_names for command in commands))
+            if problem.option_name not in known:
+                raise
+            raise UsageError(
+                f"{problem.option_name} cannot stand before a command. Put a command first, as in "
+                "`quorumeter sweep -u 10 -t 10s`. `quorumeter -h` lists the commands."
+            ) from None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         del ctx
@@ -202,6 +338,16 @@ class Program(click.Group):
         codes = {f"{code:d}": meaning for code, meaning in MEANINGS.items()}
         codes["130, 143"] = "The command was stopped by Ctrl-C or by SIGTERM."
         _write_section(formatter, "Exit codes", codes.items(), max(map(len, codes)))
+
+
+def _refuse_locustfile(words: Sequence[str]) -> None:
+    """Refuse a command line that has a locustfile but no command, as `locust` would take it."""
+    for word in words:
+        if word.endswith(".py") and "://" not in word:
+            raise UsageError(
+                f"The command is missing. Run `quorumeter sweep -f {quote(word)}` to measure, or "
+                f"`quorumeter web -f {quote(word)}` for a web UI."
+            )
 
 
 def warn(message: str) -> None:

@@ -35,6 +35,17 @@ _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "p
             "Write until Ctrl-C, while you cause a failover."
         ),
     },
+    usual=(
+        "--trigger",
+        "--times",
+        "--duration",
+        "--require",
+        "--locustfile",
+        "--host",
+        "--users",
+        "--password-file",
+        "--dry-run",
+    ),
     groups={
         "Drill": (
             Option(
@@ -69,7 +80,7 @@ _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "p
                 "end. Default: 5m. In a rehearsal, how long the application has to recover (30s).",
             ),
             Option(
-                "--duration",
+                *options.DURATION_NAMES,
                 "duration_s",
                 type=Parsed("TIME", limits.duration(1.0, 86_400.0).parse),
                 default="24h",

@@ -36,10 +36,10 @@ OF_APPLICATION: Final = (
         "-f",
         type=click.Path(path_type=Path),
         metavar="FILE",
-        help="Run the users of this locustfile, folder or comma-separated list during the "
-        "drill, and measure the downtime of each request.",
+        help="Run the users of this locustfile during the drill. The downtime of each request is "
+        "measured. FILE can also be a folder or a comma-separated list.",
     ),
-    options.host,
+    Option("--host", "-H", type=options.host.type, help=options.HOST_HELP),
     Option(
         "--users",
         "-u",
@@ -62,7 +62,8 @@ def require(example: str) -> Option:
         "requirements",
         multiple=True,
         type=Parsed("TEXT", _parse_requirements),
-        help=f"Limits on the quantities below, such as '{example}'. Can be repeated.",
+        help=f"Limits to check, such as '{example}'. The quantities are listed below. Can be "
+        "repeated.",
     )
 
 

@@ -54,6 +54,16 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
             "Crash the primary of a local PostgreSQL cluster with two standbys."
         ),
     },
+    usual=(
+        "--k",
+        "--kills",
+        "--faults",
+        "--rate",
+        "--followers",
+        "--delay",
+        "--engine",
+        "--dry-run",
+    ),
     groups={
         "Cluster": cluster_group(
             cluster_options.quorums("0-3, as far as the engine supports them"),
@@ -68,7 +78,8 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
             Option(
                 "--faults",
                 metavar="LIST",
-                help="Fault types to inject in turn; see the list below. Default: crash,isolate.",
+                help="Fault types to inject in turn, such as crash,pause. See the list below. "
+                "Default: crash,isolate.",
             ),
             Option(
                 "--follower-failures",

@@ -18,9 +18,10 @@ from orchestration.config.target import refuse_passwords
 from orchestration.installation import manual_folder
 
 INTRODUCTION = """\
-Quorumeter helps you choose a write quorum k: the number of followers that must
-acknowledge a write. It measures latency, throughput and data loss in failovers
-on PostgreSQL, MySQL, MariaDB, MongoDB, Redis, Valkey, etcd and NATS.
+Quorumeter runs Locust against a replicated FastAPI key-value store, to help
+you choose a write quorum k: the number of followers that must acknowledge a
+write. It measures latency, throughput and data loss in failovers, also on
+PostgreSQL, MySQL, MariaDB, MongoDB, Redis, Valkey, etcd and NATS.
 
 Start with the built-in store, which needs no database:
   quorumeter sweep     Measure write latency at each k.
@@ -34,7 +35,7 @@ Then measure a real database:
   quorumeter rehearse --app COMMAND     Test your application in failovers.
   quorumeter drill URL                  Measure a failover of your own cluster.
 
-Run `quorumeter --help` to list all commands.
+Run `quorumeter -h` to list all commands.
 The manual is in {manual}
 """
 SECTIONS = {
@@ -66,18 +67,30 @@ SECTIONS = {
 @click.group(
     cls=Program,
     sections=SECTIONS,
+    usual=(
+        sweep.sweep,
+        cluster.web,
+        faults.chaos,
+        runs.advise,
+        runs.report,
+        cluster.up,
+        cluster.down,
+    ),
+    examples={"quorumeter sweep -h": "Show an example and the usual options of a command."},
     invoke_without_command=True,
-    epilog="Run `quorumeter COMMAND --help` for the options and examples of a command.",
+    epilog="Run `quorumeter COMMAND -h` for the usual options of a command, or `quorumeter COMMAND "
+    "--help` for all of them.",
 )
 @click.version_option(package_name="quorumeter", prog_name="quorumeter")
 @click.option("--debug", "is_debug", is_flag=True, help="Show the traceback of an error.")
 @click.pass_context
 def cli(ctx: click.Context, *, is_debug: bool) -> None:
-    """Measure what a write quorum costs and what it buys.
+    """Measure write quorums with Locust, on a FastAPI cluster or a real database.
 
     The write quorum k is the number of followers that must acknowledge a write. Quorumeter measures
-    latency, throughput and data loss at each k on PostgreSQL, MySQL, MariaDB, MongoDB, Redis,
-    Valkey, etcd, NATS and its built-in store. To choose a k, run sweep, chaos and then advise.
+    latency, throughput and data loss at each k on its built-in key-value store, and on PostgreSQL,
+    MySQL, MariaDB, MongoDB, Redis, Valkey, etcd and NATS. To choose a k, run sweep, chaos and then
+    advise.
     """
     ctx.ensure_object(dict)["is_debug"] = is_debug
     if ctx.invoked_subcommand is None:

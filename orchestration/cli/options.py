@@ -96,20 +96,22 @@ FOLDER = click.Path(path_type=Path, file_okay=False)
 # --------------------------------------------------------------------------------------------------
 # The load and the trials
 
+DURATION_NAMES = ("--duration", "-t", "--run-time")  # the last two are Locust's
+
 rate = Option(
     "--rate",
     "rate_per_s",
     type=RATE,
-    help="Requests per second, sent on schedule whether or not earlier requests have completed "
-    f"(open loop). Default: {exact(request.DEFAULT_RATE_PER_S)}, or less if a pilot finds that too "
-    "high.",
+    help="Requests per second (open loop). They are sent on schedule, whether or not earlier "
+    f"requests have completed. Default: {exact(request.DEFAULT_RATE_PER_S)}, or less if a pilot "
+    "finds that too high.",
 )
 users = Option(
     "--users",
     "-u",
     type=Parsed("N", limits.USERS.parse),
-    help="Instead of a fixed rate, run N clients that each wait for a response before sending the "
-    "next request (closed loop).",
+    help="Run N users instead of a fixed rate (closed loop). Each waits for a response before it "
+    "sends the next request.",
 )
 trials = Option(
     "--trials",
@@ -117,10 +119,10 @@ trials = Option(
     help=f"Number of trials per k. Default: {request.DEFAULT_TRIALS}.",
 )
 duration = Option(
-    "--duration",
+    *DURATION_NAMES,
     "duration_s",
     type=Parsed("TIME", limits.DURATION.parse),
-    help="Measured time per trial, such as 10s or 2m. "
+    help="Measured time per trial, such as 30s or 1m30s. "
     f"Default: {exact(request.DEFAULT_DURATION_S)}s, or more if a pilot chooses a low rate.",
 )
 warmup = Option(
@@ -165,15 +167,17 @@ locustfile = Option(
     "-f",
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="Run the users of this locustfile, folder or comma-separated list: any Locust users, "
-    "or subclasses of SqlUser or KvUser.",
+    help="Run the users of this locustfile. It can have any Locust users, or subclasses of SqlUser "
+    "or KvUser. FILE can also be a folder or a comma-separated list.",
+)
+HOST_HELP = (
+    "Address to which the locustfile sends its requests. Default: the host that Locust would use."
 )
 host = Option(
     "--host",
     "-H",
     type=Parsed("URL", parse_host),
-    help="Address of the application to which the locustfile sends its requests. Default: the "
-    "host that Locust would use.",
+    help=f"{HOST_HELP} On the built-in store, a locustfile without a host gets the leader.",
 )
 app = Option(
     "--app",
@@ -184,8 +188,8 @@ app = Option(
 locust_options = Option(
     "--locust-options",
     type=Parsed("TEXT", parse_arguments),
-    help="Further options for Locust, such as '--tags checkout', or options that the locustfile "
-    "defines.",
+    help="Further options for Locust, such as '--tags buy'. They can be options that the "
+    "locustfile defines.",
 )
 init = Option(
     "--init",

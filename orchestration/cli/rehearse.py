@@ -30,7 +30,7 @@ OF_REHEARSAL: Final = (
     Option(
         "--faults",
         type=Parsed("LIST", rehearsal.parse_faults),
-        help="Faults to cause, separated by commas; see the list below. Default: all.",
+        help="Faults to cause, separated by commas. See the list below. Default: all.",
     ),
     Option(
         "--fault-duration",
@@ -66,6 +66,17 @@ OF_REHEARSAL: Final = (
             "Rehearse your application through five faults, on a local PostgreSQL."
         ),
     },
+    usual=(
+        "--app",
+        "--locustfile",
+        "--host",
+        "--users",
+        "--engine",
+        "--init",
+        "--faults",
+        "--k",
+        "--require",
+    ),
     groups={
         "Rehearsal": OF_REHEARSAL,
         "Load": drill_options.OF_APPLICATION,

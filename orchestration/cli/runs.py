@@ -25,20 +25,37 @@ MARGIN = limits.real(0.1, 100.0, "percent, such as 5%")
 
 
 @command(
-    examples={"quorumeter report reports/latest": "Show the results of the latest run."},
+    examples={"quorumeter report": "Show the results of the latest run."},
     groups={"Options": (options.json,)},
 )
-@click.argument("run_dir", type=click.Path(path_type=Path))
-def report(run_dir: Path, *, is_json: bool) -> int:
+@click.argument("run_dir", type=click.Path(path_type=Path), required=False)
+def report(run_dir: Path | None, *, is_json: bool) -> int:
     """Print the results of a run, and rebuild its report.
 
-    The command reads the data in RUN_DIR. It measures nothing.
+    The command reads the data in RUN_DIR, by default reports/latest. It measures nothing.
     """
     from orchestration.runner.outcome import RunOutcome
     from orchestration.runner.output import OutputOptions, report_run
 
     output = OutputOptions(is_quiet=is_json, is_json=is_json)
-    return report_run(run_dir, RunOutcome("complete"), output)
+    return report_run(run_dir or _latest_run(), RunOutcome("complete"), output)
+
+
+def _latest_run() -> Path:
+    """Return the folder of the latest run, and say which it is."""
+    from orchestration.runs.latest import LATEST_NAME
+    from orchestration.system.terminal import print_note
+
+    latest = DEFAULT_OUT / LATEST_NAME
+    if not latest.is_dir():
+        raise UsageError(
+            f"There is no latest run, because {latest} does not exist. Pass the folder of a run "
+            "(`quorumeter runs` lists them), or start one with `quorumeter sweep`."
+        )
+    # Where links are not allowed, it is a copy.
+    folder = DEFAULT_OUT / latest.readlink() if latest.is_symlink() else latest
+    print_note(f"The latest run is {folder}.")
+    return folder
 
 
 @command(
@@ -116,6 +133,7 @@ def compare(base: Path, new: Path, **chosen: Any) -> int:
 
 @command(
     examples={"quorumeter calibrate --k 0,3": "Measure the noise at k=0 and k=3."},
+    usual=("--runs", "--trials", "--duration", "--rate", "--k", "--followers", "--delay", "--out"),
     groups={
         "Trials": (
             Option(
@@ -295,6 +313,17 @@ def _engine_names(text: str, name: str) -> tuple[str, ...]:
             "Compare the built-in store with PostgreSQL."
         )
     },
+    usual=(
+        "--engines",
+        "--k",
+        "--followers",
+        "--delay",
+        "--trials",
+        "--duration",
+        "--rate",
+        "--users",
+        "--dry-run",
+    ),
     groups={
         "Clusters": (
             Option(
@@ -394,7 +423,8 @@ def _chart_file(text: str, name: str) -> Path:
                 type=Choice(_MODELS),
                 default="linearizable",
                 metavar="NAME",
-                help="Consistency model to check; see the list below. Default: linearizable.",
+                help=f"Consistency model: {series(_MODELS, 'or')}. See the list below. Default: "
+                "linearizable.",
             ),
             Option(
                 "--initial",

@@ -72,6 +72,9 @@ LOAD_GENERATOR = (
 
 @command(
     examples={
+        "quorumeter sweep -f locustfile.py -u 10 -t 10s --k 0,3": (
+            "Run your locustfile on the built-in store, at k=0 and k=3."
+        ),
         "quorumeter sweep --engine postgres --ack fsync --delay 1:2,30:40": (
             "Measure a local PostgreSQL cluster with a near and a distant standby."
         ),
@@ -79,6 +82,21 @@ LOAD_GENERATOR = (
             "Measure the built-in store, and fail a CI job if k=3 is too slow."
         ),
     },
+    usual=(
+        "--locustfile",
+        "--host",
+        "--users",
+        "--rate",
+        "--duration",
+        "--trials",
+        "--k",
+        "--followers",
+        "--delay",
+        "--engine",
+        "--attach",
+        "--threshold",
+        "--quick",
+    ),
     groups={
         "Cluster": (
             *cluster_group(cluster_options.quorums(), sizes="1,3,5"),
@@ -206,6 +224,18 @@ def parse_precision(text: str, name: str) -> float:
             "Measure a local PostgreSQL cluster with two standbys."
         ),
     },
+    usual=(
+        "--slo",
+        "--start",
+        "--duration",
+        "--k",
+        "--followers",
+        "--delay",
+        "--engine",
+        "--attach",
+        "--locustfile",
+        "--dry-run",
+    ),
     groups={
         "Search": (
             Option(
@@ -213,8 +243,8 @@ def parse_precision(text: str, name: str) -> float:
                 "objective",
                 default="p99 < 200ms",
                 metavar="TEXT",
-                help="Latency limit that a rate must meet: an upper bound on mean, p50, p95, p99 "
-                "or max. Default: 'p99 < 200ms'.",
+                help="Latency limit that a rate must meet. It is an upper bound on mean, p50, p95, "
+                "p99 or max. Default: 'p99 < 200ms'.",
             ),
             Option(
                 "--start",

@@ -2,24 +2,12 @@
 
 import argparse
 
+from orchestration.cli import hints
 from orchestration.cli.main import cli
 from orchestration.load.integration.options import add_options
 
 # Of other programs' options the pages name these alone, in sentences.
-LOCUSTS_OWN = {
-    "--host",
-    "--web-host",
-    "--web-login",
-    "--headless",
-    "--users",
-    "--processes",
-    "--csv",
-    "--tags",
-    "--exclude-tags",
-    "--equal-weights",
-    "--config-users",
-    "--loglevel",
-}
+LOCUSTS_OWN = {*hints.ADVICE}
 PGBENCHS_OWN = {
     *("--client", "--define", "--initialize", "--jobs", "--latency-limit", "--max-tries"),
     *("--protocol", "--time"),

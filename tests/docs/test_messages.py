@@ -33,7 +33,15 @@ MENTIONED = {
     "sweep --resume",
     "worker",
 }
-HELP = {"--help", "COMMAND --help", f"{FILLED_IN} --help"}
+HELP = {
+    "--help",
+    "COMMAND --help",
+    f"{FILLED_IN} --help",
+    "-h",
+    "COMMAND -h",
+    "sweep -h",
+    "--version",
+}
 # Options of valkey-cli, etcdctl, mariadb, nats, patronictl, pipx and uvx.
 OTHERS = {
     "--apply",

@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -26,6 +27,7 @@ from orchestration.engines.base.node_actions import ACTIONS
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import MEANINGS, ExitCode
+from orchestration.trials.locust import locustfile_path
 from tests.orchestration.requests import chaos_request, sweep_request
 
 COMMANDS = sorted(cli.commands)
@@ -91,6 +93,47 @@ def test_help_fits_80_columns_without_splitting_names(command, output):
     assert not re.search(r"\w-$", text, re.MULTILINE)
 
 
+@pytest.mark.parametrize("command", ["", *COMMANDS])
+def test_short_help_fits_one_screen_and_has_an_example(command, output):
+    text = output(*command.split(), "-h")
+    lines = text.splitlines()
+    assert len(lines) <= 24
+    assert max(map(len, lines)) < 80
+    assert text.isascii()
+    assert lines[0].startswith(f"Usage: quorumeter {command}")
+    assert cli.commands.get(command, cli).help.partition("\n")[0] in text
+    assert re.search(rf"^Example:\n  # .+\n  quorumeter {command}", text, re.MULTILINE)
+    assert " ".join(["`quorumeter", *command.split(), "--help` shows all"]) in lines[-1]
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_short_help_shows_all_usual_options(command, output):
+    listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", output(command, "-h"), re.MULTILINE)
+    assert listed == [*cli.commands[command].usual]
+    assert listed or not any(cli.commands[command].groups.values())
+
+
+@pytest.mark.parametrize(
+    ("command", "terms"),
+    [
+        ("sweep", ["-f,", "-H,", "-u,", "-t,", "--k", "--attach", "sweep -f locustfile.py"]),
+        ("web", ["-f,", "-H,", "--k", "--attach", "--web-port", "web -f locustfile.py"]),
+        ("node", ACTIONS),
+        ("", COMMANDS),
+    ],
+)
+def test_short_help_has_what_a_new_user_looks_for(command, terms, output):
+    text = output(*command.split(), "-h")
+    assert not [term for term in terms if f" {term}" not in text]
+
+
+@pytest.mark.parametrize("arguments", ["", "-h", "--help"])
+def test_first_lines_name_locust_and_fastapi(arguments, output):
+    first_lines = " ".join(output(*arguments.split()).splitlines()[:4])
+    assert "Locust" in first_lines
+    assert "FastAPI" in first_lines
+
+
 @pytest.mark.parametrize("command", COMMANDS)
 def test_help_lists_every_option_once_in_groups_of_readable_size(command, output):
     text = output(command, "--help")
@@ -107,14 +150,16 @@ def test_exit_codes_are_listed_only_in_the_main_help(output):
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_every_command_shows_one_or_two_examples(command, output):
+def test_every_command_shows_one_to_three_examples(command, output):
     shown = re.findall(r"^  # .*\n  (.*)", output(command, "--help"), re.MULTILINE)
     assert shown == [*cli.commands[command].examples]
-    assert len(shown) in {1, 2}
+    assert len(shown) in {1, 2, 3}
 
 
 @pytest.mark.parametrize(("command", "line"), EXAMPLES)
-def test_example_is_accepted_by_its_command(command, line, output):
+def test_example_is_accepted_by_its_command(command, line, output, tmp_path, monkeypatch):
+    shutil.copy(locustfile_path("http_user"), tmp_path / "locustfile.py")
+    monkeypatch.chdir(tmp_path)
     program, name, *arguments = words_of(line)
     if name == "drill" and arguments[0].startswith("postgresql:"):
         pytest.importorskip("psycopg")  # it parses the URL

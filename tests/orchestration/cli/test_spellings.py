@@ -1,9 +1,21 @@
 """Obvious spellings and old names are accepted, and likely mistakes get a hint."""
 
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 
+from orchestration.cli import hints
 from orchestration.cli.main import cli, run
 from orchestration.commands.web import command as web_command
+from orchestration.runs.latest import point_latest
+from tests.docs.options import options_of
+
+RECORDED_RUN = Path(__file__).parents[1] / "commands" / "recorded" / "closed-loop"
 
 
 @pytest.fixture(autouse=True)
@@ -47,6 +59,12 @@ def parse(line):
             "sweep --workload ycsb-a --delay-model fifo",
         ),
         ("sweep -k0-2", "sweep --k 0-2"),
+        ("sweep --quorum 0-2", "sweep --k 0-2"),
+        ("failover --quorum=1", "failover --k 1"),
+        ("sweep -t 30", "sweep --duration 30s"),
+        ("sweep -t30s", "sweep --duration 30"),
+        ("saturate --run-time 1m30s", "saturate --duration 90"),
+        ("drill --run-time=1h", "drill --duration 3600"),
         ("chaos --further 1 --aimed", "chaos --follower-failures 1 --after-ack"),
         ("node mend-disk leader", "node restore-disk leader"),
     ],
@@ -56,10 +74,11 @@ def test_spelling_means_the_same_without_a_warning(typed, standard, capsys):
     assert not capsys.readouterr().err
 
 
-def test_every_k_has_a_short_form():
-    options = [param for c in cli.commands.values() for param in c.params if "--k" in param.opts]
+@pytest.mark.parametrize("names", [["--k", "-k", "--quorum"], ["--duration", "-t", "--run-time"]])
+def test_option_has_the_same_names_in_every_command(names):
+    options = [param for c in cli.commands.values() for param in c.params if names[0] in param.opts]
     assert options
-    assert all("-k" in option.opts for option in options)
+    assert all(option.opts == names for option in options)
 
 
 def test_scenario_file_accepts_the_same_spellings(tmp_path, result):
@@ -82,11 +101,9 @@ def test_old_names_are_not_offered(line, result):
     ("typed", "standard"),
     [
         ("help", "--help"),
-        ("-h", "--help"),
         ("help help", "--help"),
         ("--debug help", "--help"),
         ("help chaos", "chaos --help"),
-        ("chaos -h", "chaos --help"),
         ("version", "--version"),
     ],
 )
@@ -111,6 +128,30 @@ def test_help_and_version_work_as_commands(typed, standard, result):
         ("chaos --follower 3", "Did you mean --followers 3?"),
         ("sweep --dry-run --followers 0 -k 1", "must be 0, because there are no followers"),
         ("help swep", "'sweep'"),
+        ("sweep locustfile.py", "Did you mean -f locustfile.py?"),
+        ("sweep -f users.py Shopper", "Did you mean --locust-options Shopper?"),
+        ("locustfile.py", "`quorumeter sweep -f locustfile.py`"),
+        ("-f locustfile.py --headless", "`quorumeter sweep -f locustfile.py`"),
+        ("--headless -u 5", "Put a command first"),
+        ("status --quorum 1", "Run `quorumeter status --help`"),
+        ("sweep --trails 3", "Did you mean --trials?"),
+        ("sweep --headless", "Omit it"),
+        ("web --headless", "`quorumeter sweep`"),
+        ("sweep --autostart", "Omit it"),
+        ("sweep -r5", "--warmup"),
+        ("sweep --html=report.html", "locust.html"),
+        ("sweep --csv results", "locust_stats.csv"),
+        ("sweep --only-summary", "--quiet"),
+        ("web --tags checkout", '--locust-options "--tags checkout"'),
+        ("sweep --my-option 3", "--locust-options"),
+        ("sweep --web-host 0.0.0.0", "`quorumeter web`"),
+        ("sweep --master", "--expect-workers"),
+        ("sweep --worker", "`quorumeter worker MASTER_HOST`"),
+        ("saturate --users 5", "--start"),
+        ("chaos -u 5", "--rate"),
+        ("chaos -t 30s", "--kills"),
+        ("status --host http://127.0.0.1:1", "--attach"),
+        ("up --docker", "--in compose"),
         ("worker a@b", "MASTER_HOST was given"),
     ],
 )
@@ -119,6 +160,51 @@ def test_likely_mistake_gets_a_hint(line, hint, result):
     assert (code, out, err.count("\n")) == (64, "", 1)
     assert hint in err
     assert "127.0.0.1" not in err, "a URL may contain a secret"
+
+
+def test_all_of_locusts_options_on_a_line_get_their_hints_at_once(result):
+    _, _, err = result("sweep --headless -u 5 -r 5 -t 9 --label --csv --html=a.html")
+    assert re.findall(r"has no option (\S+)\.", err) == ["--headless", "-r", "--html"]
+
+
+@pytest.mark.parametrize("line", ["sweep --fortune", "saturate --config a", "chaos --furthe 1"])
+def test_guess_is_neither_far_fetched_nor_an_old_name(line, result):
+    code, _, err = result(line)
+    assert code == 64
+    assert "Did you mean" not in err
+
+
+@pytest.mark.parametrize("command", cli.commands)
+def test_hints_name_only_options_that_the_command_has(command):
+    names = options_of(cli.commands[command])
+    for option in hints.ADVICE.keys() - names:
+        hint = hints.for_option(option, names, {})
+        assert set(re.findall(r"(?<= )--?[a-z][a-z-]*", re.sub("`.*?`", "", hint))) <= names, hint
+
+
+@pytest.mark.extended  # it starts Locust
+def test_every_option_of_locust_is_accepted_or_has_a_hint():
+    text = subprocess.check_output([sys.executable, "-m", "locust", "--help"], text=True)
+    terms = re.findall(r"^  (-.*?)(?:  |$)", text, re.MULTILINE)
+    of_locust = set(re.findall(r"(?<!\S)--?[a-zA-Z][a-z-]*", " ".join(terms)))
+    assert "--headless" in of_locust
+    assert not of_locust - {*hints.ADVICE}.union(*map(options_of, cli.commands.values()))
+
+
+def test_report_without_a_folder_reports_the_latest_run(tmp_path, result):
+    code, out, err = result("report")
+    assert (code, out) == (64, "")
+    assert "no latest run" in err
+    folder = tmp_path / "reports" / "second"
+    shutil.copytree(RECORDED_RUN, folder)
+    assert not point_latest(folder.parent, folder)
+
+    code, out, err = result("report --json")
+    assert (code, out) == result("report reports/second --json")[:2]
+    assert json.loads(out)["cells"]
+    # Without symbolic links, `latest` is a copy.
+    name = "second" if folder.with_name("latest").is_symlink() else "latest"
+    assert f"The latest run is {Path('reports', name)}." in err
 
 
 @pytest.mark.parametrize("command", ["sweep --dry-run", "saturate --dry-run", "web"])
