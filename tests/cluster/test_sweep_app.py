@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from orchestration import shell
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import ROOT, assert_told, rows_of, run_folder
@@ -49,7 +50,7 @@ def sweep(tool, mode, *options):
     return (
         *(
             "sweep",
-            f"--app={sys.executable} {script} {port} {mode}",
+            f"--app={shell.join([sys.executable, script])} {port} {mode}",
             f"--host=http://{HOST}:{port}",
         ),
         *("-f", ROOT / "docs/examples/shop/locustfile.py", "--users=1", "--k=1", "--trials=1"),

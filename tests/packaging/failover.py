@@ -3,6 +3,7 @@
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
+from orchestration import shell
 from tests.orchestration.clusters import cluster_of
 
 PASSWORD = "the-applications-secret"
@@ -37,7 +38,7 @@ def mariadb_to_drill(folder):
         """)
         yield {
             "URL": f"mariadb://app@127.0.0.1:{primary.port},127.0.0.1:{replica.port}/shop",
-            "TRIGGER": f"sh -e {script}",
+            "TRIGGER": shell.join(["sh", "-e", script]),
             "QUORUMETER_PASSWORD": PASSWORD,
         }
     finally:

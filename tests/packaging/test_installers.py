@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from kv_app import __version__
+from orchestration import shell
 from tests.cluster.tool import ROOT
 from tests.orchestration.cli.installing import PROGRAM, follow_advice_of_runner, write_wheel
 from tests.packaging.user import GIT_URL, User
@@ -30,7 +31,7 @@ def user(tmp_path):
 def test_dependencies_have_wheels(user, platform, python):
     """Installers prefer a newer sdist to an older wheel, so the versions are chosen first."""
     resolve = f"uv pip compile --quiet --python-platform {platform} --python-version {python}"
-    user.run(f"{resolve} {ROOT}/pyproject.toml --output-file chosen.txt")
+    user.run(f"{resolve} {shell.quote(ROOT / 'pyproject.toml')} --output-file chosen.txt")
     assert "psycopg-binary==" in user.run(f"{resolve} --only-binary :all: chosen.txt")
 
 
@@ -40,15 +41,15 @@ def test_locks_have_wheels(user, platform, python):
     target = f"--target unused --python-platform {platform} --python-version {python}"
     # Not dev: Patroni needs python-etcd and ydiff, which are pure Python but have no wheels.
     for name in ("bench", "tests", "node", "uv"):
-        lock = ROOT / "requirements" / f"{name}.txt"
+        lock = shell.quote(ROOT / "requirements" / f"{name}.txt")
         chosen = user.run(f"uv pip install --dry-run --only-binary :all: {target} -r {lock}")
         assert ("rocksdict==" in chosen) == (python != "3.15" and name != "uv")
 
 
 def test_older_python_is_refused_with_a_command_that_works(user, require_program):
-    user.run(f"git clone --quiet {ROOT} .")
+    user.run(f"git clone --quiet {shell.quote(ROOT)} .")
     require_program("python3.14")  # otherwise uv would download it
-    nox = f"uvx --python {require_program('python3.9')} nox"
+    nox = f"uvx --python {shell.quote(require_program('python3.9'))} nox"
     refusal = user.run(f"{nox} -s sweep -- --dry-run --label 'a b'", exit_codes=(1,))
     sentence, _, command = refusal.splitlines()[-1].partition(": ")
     assert sentence == "Quorumeter needs Python 3.11 or newer, so run this instead"
@@ -58,7 +59,7 @@ def test_older_python_is_refused_with_a_command_that_works(user, require_program
 
 def test_imitated_windows_on_arm_is_refused_with_a_python_that_uv_offers(user):
     imitation = "import nox, sysconfig; sysconfig.get_platform = lambda: 'win-arm64'; nox.main()"
-    nox = f'{sys.executable} -c "{imitation}" -f {ROOT}/noxfile.py'
+    nox = shell.join([sys.executable, "-c", imitation, "-f", ROOT / "noxfile.py"])
     python = re.search(r"--python (\S+) nox", user.run(f"{nox} -s tests", exit_codes=(1,)))[1]
     offered = user.run(f"uv python list --offline --all-platforms --all-arches {python}")
     assert "windows-x86_64" in offered
@@ -77,4 +78,6 @@ def test_pipx_run_gets_packages_by_an_option(user):
         write_wheel(user.folder, name)
     user.run("pipx upgrade-shared")  # its own pip is all that may come from the index
     user.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(user.folder)}
-    follow_advice_of_runner(user.run, "pipx run", f"--backend pip --spec {wheel} quorumeter")
+    follow_advice_of_runner(
+        user.run, "pipx run", f"--backend pip --spec {shell.quote(wheel)} quorumeter"
+    )

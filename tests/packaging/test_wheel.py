@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestration import shell
 from tests.cluster.background import served
 from tests.cluster.tool import ROOT
 from tests.cluster.web import Web
@@ -28,7 +29,7 @@ class Writer(KvUser):
 def user(tmp_path_factory):
     _, wheel = build_distributions(tmp_path_factory.mktemp("dist"))
     user = User(tmp_path_factory.mktemp("home"))
-    user.run(f"pipx install {wheel}")
+    user.run(f"pipx install {shell.quote(wheel)}")
     return user
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from orchestration import shell
 from orchestration.system.network import free_ports
 from tests.docs.pages import ROOT, code_after
 from tests.packaging.user import GIT_URL, User
@@ -56,12 +57,13 @@ def test_the_shop_fails_two_faults_until_it_is_fixed(user):
 
 
 def test_a_project_with_migrations_a_login_and_its_own_variables(user):
-    user.run(f"pipx install {GIT_URL}; {sys.executable} -m django startproject mysite .")
+    python = shell.quote(sys.executable)
+    user.run(f"pipx install {GIT_URL}; {python} -m django startproject mysite .")
     with (user.folder / "mysite/settings.py").open("a") as settings:
         settings.write(OWN_SETTINGS)
     (user.folder / "start.sh").write_text(block(OWN_APPLICATION, "sh"))
     (user.folder / "locustfile.py").write_text(block(OWN_APPLICATION, "python"))
-    with_django = f'PATH="$HOME/.local/bin:{Path(sys.executable).parent}:$PATH"\n'
+    with_django = f'PATH="$HOME/.local/bin":{shell.quote(Path(sys.executable).parent)}:"$PATH"\n'
     user.run(with_django + block(OWN_APPLICATION))
     (crash,) = user.summary["faults"]
     assert crash["outcome"] == "recovered"

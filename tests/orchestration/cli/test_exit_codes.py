@@ -112,7 +112,7 @@ def test_an_unexpected_error_never_exits_with_the_code_of_a_violation(
     told = capsys.readouterr().err
     assert told.count("\n") == 1
     assert str(problem) in told
-    named = re.search(r"traceback is in (\S+)\.\n", told)
+    named = re.search(r"traceback is in (.+)\.\n", told)
     assert named is not None
     assert "raise problem" in Path(named[1]).read_text(encoding="utf-8")
 

@@ -28,8 +28,9 @@ child.stdout.readline()
 """
 # One child has left the process group, and the other is an orphan that ignores SIGTERM.
 FAMILY = (
-    f"'{sys.executable}' -c 'import os, time; os.setsid(); print(os.getpid(), flush=True); "
-    "time.sleep(600)' >> pids & (trap '' TERM; sleep 600 & echo $! >> pids); wait"
+    f"{shell.quote(sys.executable)} -c 'import os, time; os.setsid(); "
+    "print(os.getpid(), flush=True); time.sleep(600)' >> pids & "
+    "(trap '' TERM; sleep 600 & echo $! >> pids); wait"
 )
 
 
