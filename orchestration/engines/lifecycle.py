@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import cast
 
 from orchestration.engines.background import lookup
@@ -36,7 +37,10 @@ def create_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> 
             f"The background cluster at {spec.attached.url} is no longer running, and Quorumeter "
             f"cannot attach to any other cluster of {engine.name}."
         )
-    return new_cluster(engine, spec, context or ClusterContext())
+    context = context or ClusterContext()
+    if spec.attached and lookup.with_node(spec.attached.url):
+        context = replace(context, is_background=True)
+    return new_cluster(engine, spec, context)
 
 
 @contextmanager

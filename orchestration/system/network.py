@@ -55,6 +55,19 @@ def _bind_free_port(probe: socket.socket) -> int:
     )
 
 
+def is_same_port(url: str, other_url: str) -> bool:
+    """Whether two URLs name the same port of the same host. No name is looked up."""
+
+    def port_of(text: str) -> tuple[str | None, int | None]:
+        parts = urlsplit(text)
+        return HOST if parts.hostname == "localhost" else parts.hostname, parts.port
+
+    try:
+        return port_of(url) == port_of(other_url)
+    except ValueError:
+        return False
+
+
 def parse_url(text: str, name: str) -> str:
     """The URL of a node, without a trailing slash.
 

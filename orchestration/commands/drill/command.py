@@ -19,6 +19,7 @@ from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.records import HISTORY_BYTES_PER_WRITE, DrillPlan, DrillRun
 from orchestration.config.target import engine_at, mask_passwords
+from orchestration.engines.background import lookup
 from orchestration.engines.base import journal
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.probe import (
@@ -91,7 +92,8 @@ def drill(
     _on_leader(probe, lambda session: session.drop())
     with SignalGuard(watch_parent=True) as guard, _owning_table(plan):
         cleanup.register(plan, probe, None)
-        print_note(f"If this run is killed, undo its changes with:\n  {probe.by_hand}")
+        if lookup.with_node(plan.url) is None:
+            print_note(f"If this run is killed, undo its changes with:\n  {probe.by_hand}")
         with ExitStack() as stack:
             with guard.held_once():
                 _create_table(probe)

@@ -50,6 +50,11 @@ class Background(ABC):
     def follower_urls(self) -> Mapping[str, str]: ...
 
     @property
+    def urls(self) -> list[str]:
+        """The addresses of all nodes."""
+        return [self.leader_url, *self.follower_urls.values()]
+
+    @property
     @abstractmethod
     def owner(self) -> ProcessMark | None: ...
 

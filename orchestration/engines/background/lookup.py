@@ -25,6 +25,7 @@ from orchestration.engines.interface.registry import find, known
 from orchestration.engines.interface.spec import ClusterSpec, Compose, Local
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import processes
+from orchestration.system.network import is_same_port
 from orchestration.system.processes import ProcessMark
 
 
@@ -97,6 +98,17 @@ def serving(url: str) -> Background | None:
         # An unreadable state file must not prevent the use of an unrelated cluster.
         with suppress(ClusterError, UsageError, OSError):
             if (background := load(state)) is not None and background.attach(url) is not None:
+                return background
+    return None
+
+
+def with_node(url: str) -> Background | None:
+    """Return the running background cluster that has a node at this URL, if there is one."""
+    for state in (state_of_up(), state_of_web()):
+        with suppress(ClusterError, UsageError, OSError):  # as in `serving`
+            if (background := load(state)) is None:
+                continue
+            if any(is_same_port(url, own) for own in background.urls) and background.is_running():
                 return background
     return None
 

@@ -1,9 +1,10 @@
 """Changes to a user's cluster, and the one cleanup that undoes them.
 
-Invariant: before anything changes, the statements that undo it have been printed and a `Record` has
-been saved. A setting is written only while it has a value that the record expects. The record is
-removed last, after everything else has been undone and read back. So a run either leaves the
-cluster as it found it, or it fails and leaves a record from which a later run can finish.
+Invariant: before anything changes, a `Record` has been saved, and the statements that undo it have
+been printed, unless Quorumeter started the cluster. A setting is written only while it has a value
+that the record expects. The record is removed last, after everything else has been undone and read
+back. So a run either leaves the cluster as it found it, or it fails and leaves a record from which
+a later run can finish.
 
 If the engine has a `RecordStore`, the record is in the cluster. The local journal's copy is then
 never used to restore a setting, because it is stale after a repair from another machine.
@@ -260,7 +261,7 @@ class RestoredCluster(BaseCluster):
         """Record a further setting of the owner, which `begin` could not foresee."""
         if self.record:
             record = replace(self.record, original=self.record.original | {name: value})
-            self._announce(record)
+            self._announce_addition(self.record, record)
             self._save(record)
 
     def check_quorum_unchanged(self) -> None:
@@ -301,10 +302,18 @@ class RestoredCluster(BaseCluster):
             self._quorum_command.check_trial()
 
     def _announce(self, record: Record) -> None:
+        if self.context.is_background:
+            return
         self.context.say(f"If this run is killed, undo its changes with:{self.steps(record)}")
         if not record.server:
             keep = " Skip a setting that you have changed since." if record.original else ""
             self.context.say(f"{self._after_failover}{keep}")
+
+    def _announce_addition(self, before: Record, record: Record) -> None:
+        known = self.steps(before).splitlines()
+        added = [line for line in self.steps(record).splitlines() if line not in known]
+        if added and not self.context.is_background:
+            self.context.say("\n".join(["If this run is killed, also run:", *added]))
 
     @property
     def _after_failover(self) -> str:

@@ -29,6 +29,7 @@ class ClusterContext:
             application does not.
         keeps_key_names: whether the load's keys should get no `AttachedCluster.key_prefix`.
         changes_other_data: whether the load is the user's own, and so can write anywhere.
+        is_background: whether the cluster to attach to is one that Quorumeter started.
         held: returns a context manager that defers stop signals, such as between starting a
             process and recording its pid.
         say: prints a sentence for the user.
@@ -48,5 +49,6 @@ class ClusterContext:
     follows_load_url: bool = False
     keeps_key_names: bool = False
     changes_other_data: bool = False
+    is_background: bool = False
     held: Callable[[], AbstractContextManager[None]] = nullcontext
     say: Callable[[str], None] = lambda _: None

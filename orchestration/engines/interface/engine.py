@@ -179,6 +179,8 @@ class Engine:
         app_variables: the environment variables that tell its own clients where to connect.
             For ``--app``, each gets the value of the variable that it maps to.
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
+        serves_http_users: whether Locust's HTTP users can load its leader directly. The replica
+            check must then read all of its data.
         read_only_remedy: a sentence on how a pool leaves a follower, for a rehearsal's diagnosis.
         dead_host_settings: what lets a client notice a dead host, likewise.
         without_fallback: the ``settings`` with which commits wait for the quorum however long.
@@ -260,6 +262,7 @@ class Engine:
     has_row_locks: bool = False
     app_variables: Mapping[str, str] = field(default_factory=dict)
     has_sql: bool = False
+    serves_http_users: bool = False
     read_only_remedy: str = "Discard a connection after a read-only error."
     dead_host_settings: str = "a deadline that closes the connection without canceling the query"
     without_fallback: tuple[str, ...] = ()

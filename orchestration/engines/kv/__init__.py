@@ -98,6 +98,7 @@ KV: Final = BuiltInStore(
             "Failover is manual (`quorumeter failover`) unless `quorumeter watch` is running."
         ),
     ),
+    serves_http_users=True,
     delays_own_links=True,
     discovers_followers=True,
     promotion_note=(

@@ -136,7 +136,8 @@ class RecordedCluster(AttachedKvCluster):
         self, state: KvStateFile, spec: ClusterSpec, context: ClusterContext, control: NodeClient
     ) -> None:
         recorded = _read(state)
-        super().__init__(replace(spec, location=Attached(recorded.leader_url)), context, control)
+        attached = replace(spec, location=Attached(recorded.leader_url))
+        super().__init__(attached, replace(context, is_background=True), control)
         self.spec = replace(self.spec, links=())  # the nodes already have their delays
         self._state = state
         self._urls = {recorded.leader_url: recorded.leader_url, **recorded.follower_urls}

@@ -387,3 +387,29 @@ def test_sweep_compares_its_own_keys_only_if_the_digests_decide_nothing(
     held = {LEADER: {key: "1", "b": "1"}}
     monkeypatch.setattr(cluster, "contents", lambda url: held.get(url, {key: theirs}))
     assert cluster.compare().status == status
+
+
+def printed_by_a_run(nodes, **context):
+    said = []
+    cluster = attached(LEADER, nodes.control(), say=said.append, **context)
+    cluster.start()
+    cluster.set_quorum(0)
+    for delay_ms in ((0.0, 1.0), (2.0, 3.0)):
+        cluster.set_links(same_links(1, delay_ms))
+    return cluster, "\n".join(said)
+
+
+def test_each_statement_that_undoes_a_change_is_printed_once():
+    cluster, printed = printed_by_a_run(FakeNodes())
+    cluster.stop()
+    for statement in ("/admin/quorum", "/admin/delays", "xargs"):
+        assert printed.count(statement) == 1
+
+
+def test_background_cluster_gets_those_statements_only_if_its_cleanup_fails():
+    nodes = FakeNodes()
+    cluster, printed = printed_by_a_run(nodes, is_background=True)
+    assert not printed
+    nodes.refused = {"/admin/quorum"}
+    with pytest.raises(ClusterError, match="curl -s -X POST http://leader/admin/quorum"):
+        cluster.stop()
