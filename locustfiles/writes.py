@@ -7,8 +7,8 @@ Without `--host`, the load goes to the leader of Docker Compose, http://127.0.0.
 By default this is an open loop. Requests are sent at `--rate` even if the database stalls, so a
 stall shows in the latency of every request that was scheduled during it.
 
-`--users` without a rate, or `--rate 0`, selects a closed loop, in which each user sends requests
-back to back. A closed loop measures throughput, but understates the effect of stalls on latency.
+`--rate 0` selects a closed loop, in which each user sends requests back to back. So do several
+`--users` without a rate. A closed loop measures throughput, but understates the effect of stalls.
 """
 
 from orchestration.load.user import KvUser, Request

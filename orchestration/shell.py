@@ -6,7 +6,13 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 _PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\-]+")
-_LONG_NAMES = {"-u": "--users", "-k": "--k"}
+_LONG_NAMES = {
+    "-u": "--users",
+    "-k": "--k",
+    "--quorum": "--k",
+    "-t": "--duration",
+    "--run-time": "--duration",
+}
 # The values of these options may look like options.
 _FREE_TEXT_OPTIONS = frozenset(
     {
@@ -94,7 +100,7 @@ def _uses(words: Sequence[str], names: Collection[str]) -> Iterator[tuple[range,
     """Yield the positions and the value of each use of these options, with or without "="."""
     position = 0
     while position < len(words):
-        word = re.sub(r"^(-[uk])(?=\d)", r"\1=", words[position])
+        word = re.sub(r"^(-[ukt])(?=\d)", r"\1=", words[position])
         name, has_value, value = word.partition("=")
         name = _LONG_NAMES.get(name, name)
         takes_next = not has_value and (name in names or name in _FREE_TEXT_OPTIONS)

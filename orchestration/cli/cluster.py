@@ -366,7 +366,7 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
 
 @command(
     examples={
-        "quorumeter web -f locustfile.py --followers 3": (
+        "quorumeter web -f locustfile.py -u 10 --followers 3": (
             "Run your locustfile on the built-in store. Without -f, the load is writes."
         ),
         "quorumeter web --engine postgres --followers 2 --delay 1:20": (
@@ -376,6 +376,7 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
     usual=(
         "--locustfile",
         "--host",
+        "--users",
         "--k",
         "--followers",
         "--delay",
@@ -392,9 +393,16 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
             )
         ),
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
-        "Your own workload": (
+        "Load": (
             options.locustfile,
             options.host,
+            Option(
+                "--users",
+                "-u",
+                type=options.users.type,
+                help="Start the load with N users (closed loop). Default: 5 users of a plain "
+                "locustfile, and otherwise 50 requests/s.",
+            ),
             options.locust_options,
             options.init,
         ),
@@ -420,6 +428,7 @@ def web(
     web_host: str | None,
     web_port: int | None,
     quorum: int | None,
+    users: int | None,
     **workload: Any,
 ) -> int:
     """Watch a cluster under load in the browser.
@@ -441,6 +450,7 @@ def web(
         web_host,
         web_port,
         quorum=quorum,
+        users=users,
         may_borrow=typed["followers"] is None and typed["delay_model"] is None,
         workload=CustomRequest(**workload),
     )

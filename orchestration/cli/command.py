@@ -325,7 +325,7 @@ class Program(click.Group):
             if problem.option_name not in known:
                 raise
             raise UsageError(
-                f"{problem.option_name} cannot stand before a command. Put a command first, as in "
+                f"{problem.option_name} is an option of a command. Put a command first, as in "
                 "`quorumeter sweep -u 10 -t 10s`. `quorumeter -h` lists the commands."
             ) from None
 

@@ -15,12 +15,11 @@ from typing import TYPE_CHECKING
 
 import psutil
 
-from orchestration.config.custom_workload import URL_VARIABLE
 from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.errors import ClusterError, UsageError
 from orchestration.json_lines import ChannelError
 from orchestration.load.contract import user_folders
-from orchestration.load.contract.locustfile import PROGRAM
+from orchestration.load.contract.locustfile import PROGRAM, URL_VARIABLE
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note

@@ -10,6 +10,7 @@ from urllib.parse import unquote
 from orchestration.engines.interface.engine import Engine
 from orchestration.errors import UsageError, bad_value
 from orchestration.input_files import LOCUSTFILE, PGBENCH_SCRIPT, FileKind, read_bytes
+from orchestration.load.contract.locustfile import URL_VARIABLE
 from orchestration.load.contract.passwords import SECRET_PARAMETER, has_password
 from orchestration.text import series
 
@@ -17,8 +18,6 @@ CustomKind = Literal["locust", "key-value", "sql", "pgbench"]
 
 ALL_REQUESTS: Final = "all"
 """The operation of a custom workload's row that merges all of its requests."""
-URL_VARIABLE: Final = "QUORUMETER_DATABASE_URL"
-"""The environment variable in which a locustfile finds the URL of the cluster's leader."""
 MAX_NAME_LENGTH: Final = 64
 # The folder of all runs uses these names for something else.
 RESERVED_NAMES: Final = ("latest", "calibration")
@@ -41,6 +40,8 @@ class CustomWorkload:
             SHA-256 of their hashes. It is empty if there is no file.
         host: the value of ``--host``; empty if the locustfile names the application's URL, or has
             none.
+        loads_leader: whether plain Locust users got the leader as their host, because they name
+            none.
         init, init_digest: the absolute path and the SHA-256 of the ``--init`` file, which prepares
             a local cluster; empty without one.
         arguments: the words of ``--locust-options`` or ``--pgbench-options``.
@@ -56,6 +57,7 @@ class CustomWorkload:
     path: str
     digest: str = ""
     host: str = ""
+    loads_leader: bool = False
     init: str = ""
     init_digest: str = ""
     arguments: tuple[str, ...] = ()
@@ -99,7 +101,7 @@ class CustomWorkload:
 
     def finds_new_cluster(self) -> bool:
         """Whether the load can reach a cluster that Quorumeter starts."""
-        if self.app:
+        if self.app or self.loads_leader:
             return True
         return self.kind != "locust" or any(
             URL_VARIABLE.encode() in read_bytes(Path(path), LOCUSTFILE) for path in self.files

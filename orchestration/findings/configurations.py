@@ -152,7 +152,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
         notes: sentences on missing values and on replicas that differ.
         remarks: the same notes as data.
         throughput: only for a custom workload in a closed loop.
-        shown_ms: for display only: each measured statistic.
+        shown_ms: for display only: each measured statistic, and ``max``.
         shown_cost_ms: for display only: the added mean.
     """
 
@@ -288,7 +288,11 @@ def _summarize_trials(
 
 
 def _shown(trials: Sequence[TrialRow]) -> dict[str, Shown]:
-    return {name: shown for name in STATISTICS if (shown := shown_latency(trials, name))}
+    latencies = {name: shown for name in STATISTICS if (shown := shown_latency(trials, name))}
+    if latencies and (longest := [ms for row in trials if (ms := row.response_ms.max)]):
+        # Whatever has distorted the highest percentile has distorted the maximum.
+        latencies["max"] = replace([*latencies.values()][-1], value=max(longest), ci95=None)
+    return latencies
 
 
 def _shown_cost(

@@ -30,7 +30,9 @@ class Column:
         is_key: Whether the column names the row.
         tones: The colors of some of its texts.
         short: Its texts on a narrow terminal, for example without intervals.
-        spares_at: The step of narrowing, 1 to 3, at which `short` replaces `texts`.
+        short_heading: Its heading on a narrow terminal.
+        spares_at: The step of narrowing, 1 to 3, at which the short forms are used.
+        links: The relative address to which each text leads; empty for a text without one.
     """
 
     heading: str
@@ -40,13 +42,17 @@ class Column:
     is_key: bool = False
     tones: Mapping[str, Tone] = field(default_factory=dict)
     short: list[str] | None = None
+    short_heading: str = ""
     spares_at: int = 1
+    links: list[str] | None = None
 
     def at(self, step: int) -> Column:
         """Return the column after this many steps of narrowing the table."""
-        if self.short is None or step < self.spares_at:
+        if step < self.spares_at:
             return self
-        return replace(self, texts=self.short, short=None)
+        return replace(
+            self, heading=self.short_heading or self.heading, texts=self.short or self.texts
+        )
 
 
 def words(heading: str, texts: list[str], **more: Any) -> Column:
@@ -219,6 +225,7 @@ class Document:
         index_url: The relative address of the list of all runs, if there is one.
         judgements: The run's status, at the top of a page.
         sentence: The answer in one or two sentences. The first is the heading of a page.
+        totals: A second table, which sums up the rows of the first.
         check: A verdict in one line. It is below the table on a page, and last on a terminal.
         warnings: One for each cause that applies to this run.
         next_command: A suggested follow-up command, shown on its own lines for pasting.
@@ -235,6 +242,7 @@ class Document:
     results: Sequence[Result] = ()
     chart: Chart | None = None
     table: Table | None = None
+    totals: Table | None = None
     check: Judgement | None = None
     warnings: Sequence[Caution] = ()
     next_command: str | None = None
@@ -245,7 +253,7 @@ class Document:
     @property
     def tables(self) -> list[Table]:
         """The tables with columns and rows."""
-        blocks = (self.table, *self.blocks, *self.details)
+        blocks = (self.table, self.totals, *self.blocks, *self.details)
         return [block for block in blocks if isinstance(block, Table) and any(block.rows)]
 
     @property

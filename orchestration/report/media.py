@@ -6,6 +6,7 @@ import re
 import textwrap
 from functools import cache
 from html import unescape
+from itertools import zip_longest
 from typing import TYPE_CHECKING, NamedTuple
 
 from markupsafe import Markup, escape
@@ -65,6 +66,8 @@ STYLES: Mapping[Tone, str] = {
 }
 # A width in characters that exceeds that of any table.
 UNBOUNDED = 1_000
+# More columns than this are set closer, so that they fit a width of 80 characters.
+MOST_SPACED = 8
 
 
 def print_document(console: Console, document: Document) -> None:
@@ -75,6 +78,9 @@ def print_document(console: Console, document: Document) -> None:
         console.print(_results_grid(document.results, console.width))
     if document.table and any(document.table.rows):
         console.print(drawn(fitting_columns(console, document.table)))
+    if document.totals and any(document.totals.rows):
+        console.print(_line(f"{document.totals.heading}:"))
+        console.print(drawn(fitting_columns(console, document.totals)))
     for warning in document.warnings:
         console.print(_line(str(warning), "yellow"))
     if document.next_command:
@@ -130,7 +136,7 @@ def _choices(columns: Sequence[Column]) -> Iterator[list[Column]]:
 
 def drawn(columns: Sequence[Column]) -> RichTable:
     """Return a table for a terminal."""
-    is_dense = any("\n" in column.heading for column in columns)
+    is_dense = len(columns) > MOST_SPACED or any("\n" in column.heading for column in columns)
     padding = (0, 1, 0, 0) if is_dense else (0, 1)
     table = RichTable(box=box.SIMPLE_HEAD, pad_edge=False, padding=padding)
     for column in columns:
@@ -179,7 +185,7 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
         yield f"**{escaped(check.name)}:** {escaped(check.text)}"
     yield from (escaped(str(warning)) for warning in document.warnings)
     yield _code_block(document.next_command or "")
-    for block in shown(*document.blocks):
+    for block in shown(document.totals, *document.blocks):
         if block.heading:
             yield f"## {escaped(block.heading)}"
         yield from _content(block)
@@ -236,9 +242,14 @@ def table(columns: Sequence[Column]) -> str:
     rows = [
         [_cell(column.heading) for column in columns],
         ["--:" if column.is_number else ":--" for column in columns],
-        *zip(*(map(_cell, column.texts) for column in columns), strict=True),
+        *zip(*map(_cells, columns), strict=True),
     ]
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+
+
+def _cells(column: Column) -> Iterator[str]:
+    for text, link in zip_longest(column.texts, column.links or (), fillvalue=""):
+        yield f"[{_cell(text)}]({link})" if link else _cell(text)
 
 
 def _cell(text: str) -> str:

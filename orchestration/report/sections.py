@@ -21,6 +21,7 @@ from orchestration.report.document import (
 )
 from orchestration.report.markup import code, literal
 from orchestration.report.settings import describe, flattened
+from orchestration.runs.folder import LOCUST_PAGE
 from orchestration.text import ABSENT, fixed, plural
 
 if TYPE_CHECKING:
@@ -138,7 +139,15 @@ def every_trial(run: Run) -> Table:
         words("status", [row.status for row in rows]),
         words("reason", [row.reason for row in rows]),
     ]
-    return Table(heading="All trials", columns=columns)
+    if not any(pages := [run.locust_page(row) for row in rows]):
+        return Table(heading="All trials", columns=columns)
+    texts = [LOCUST_PAGE if page else ABSENT for page in pages]
+    columns.insert(3, words("Locust's report", texts, links=pages))
+    return Table(
+        heading="All trials, with Locust's own reports",
+        columns=columns,
+        caption="Locust's reports include the warm-up, and round latencies to milliseconds.",
+    )
 
 
 # --------------------------------------------------------------------------------------------------

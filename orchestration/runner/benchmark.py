@@ -79,7 +79,8 @@ def resolve(request: SweepRequest, *, fresh_seed: int, needs_rate: bool = False)
     Args:
         needs_rate: whether the command varies the rate, which a closed loop does not have.
     """
-    workload = custom.read_workload(request)
+    workload, cluster = custom.read_workload(request)
+    request = replace(request, cluster=cluster)
     if workload is not None:
         if needs_rate and workload.kind == "locust":
             raise UsageError(

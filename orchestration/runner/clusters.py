@@ -191,7 +191,8 @@ def ask_consent(
     Args:
         own_workload: the file name of the user's workload, if the run has one.
     """
-    if spec.attached is None:
+    # Without a URL in the request, it is the background cluster that the user's locustfile names.
+    if spec.attached is None or request.attach_url is None:
         return
     _warn_of_unused_addresses(spec.attached.url, request.follower_urls)
     with inspect_cluster(spec, _context_of(spec, request, context)) as cluster:
@@ -205,7 +206,7 @@ def _warn_of_unused_addresses(url: str, follower_urls: tuple[str, ...]) -> None:
     background = lookup.serving(url)
     if background is None:
         return
-    if {url, *follower_urls} - {background.leader_url, *background.follower_urls.values()}:
+    if {url, *follower_urls} - {*background.urls}:
         print_problem(
             f"The run uses the background cluster at {background.leader_url}, with its own "
             "followers. Any other scheme, URL parameter or --follower is ignored."

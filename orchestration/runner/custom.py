@@ -1,14 +1,13 @@
 """A user's own workload: reads and checks its files, and prepares the clusters for it."""
 
 import hashlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from orchestration.config.application import listening_address
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import (
-    URL_VARIABLE,
     CustomRequest,
     CustomWorkload,
     locustfiles_beside,
@@ -18,30 +17,34 @@ from orchestration.config.custom_workload import (
 )
 from orchestration.config.request import LOCUST_USERS, SweepRequest
 from orchestration.config.scenario import Scenario
+from orchestration.engines.background import lookup
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.capabilities import RunsScripts
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import UsageError
 from orchestration.input_files import INIT_SCRIPT, FileKind, read_chunks, why_unreadable
-from orchestration.load.contract.locustfile import UserClass
+from orchestration.load.contract.locustfile import URL_VARIABLE, Locustfile, UserClass
 from orchestration.load.contract.passwords import mask_urls
-from orchestration.system.network import HOST
+from orchestration.runner.clusters import differing_option
+from orchestration.system.network import HOST, is_same_port
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, series
 from orchestration.trials import pgbench, sql
 from orchestration.trials.inspection import inspect_locustfile
 
 
-def read_workload(request: SweepRequest) -> CustomWorkload | None:
-    """Return the user's own workload, if the request has one. No cluster is contacted.
+def read_workload(request: SweepRequest) -> tuple[CustomWorkload | None, ClusterRequest]:
+    """Return the user's own workload, if the request has one, and the cluster to run it on.
 
     Raises:
         UsageError: A file cannot be used, or an option does not fit the workload.
     """
     options = request.custom
     options.check()
+    cluster = request.cluster
     if not options.option:
-        return None
+        return None, cluster
     if options.init_file is not None:
         _check_init(request)
     if options.app is not None:
@@ -49,8 +52,8 @@ def read_workload(request: SweepRequest) -> CustomWorkload | None:
     if options.locustfile is None:
         custom = _read_scripts(request)
     else:
-        custom = _read_locustfile(options.locustfile, request)
-    return with_digests(custom, options.init_file)
+        custom, cluster = _read_locustfile(options.locustfile, request)
+    return with_digests(custom, options.init_file), cluster
 
 
 def with_digests(custom: CustomWorkload, init_file: Path | None) -> CustomWorkload:
@@ -112,27 +115,70 @@ def _read_scripts(request: SweepRequest) -> CustomWorkload:
     )
 
 
-def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
-    users, has_rate = request.users or LOCUST_USERS, request.users is None
-    custom = read_locustfile(path, request.custom, request.cluster, users, has_rate=has_rate)
-    if request.custom.app is not None:
+def _read_locustfile(path: Path, request: SweepRequest) -> tuple[CustomWorkload, ClusterRequest]:
+    cluster, options = request.cluster, request.custom
+    locustfile = _inspect(path, options, cluster, request.users or LOCUST_USERS)
+    if request.users is None and locustfile.kind == "key-value" and len(locustfile.classes) > 1:
+        names = series([user_class.name for user_class in locustfile.classes])
+        print_problem(
+            f"At a fixed rate, each load process runs only one of the classes {names} in {path}. "
+            "Combine their requests in one class, or name one class in --locust-options."
+        )
+    custom = _workload_of(locustfile, path, options, cluster, has_counts=True, may_load_leader=True)
+    if options.app is not None:
         if custom.kind != "locust":
             raise UsageError(
                 f"--app cannot be used with {path}, whose users connect directly to the cluster. "
                 "Omit --app."
             )
         listening_address(custom.host)  # or raise an error
-        custom = replace(custom, app=request.custom.app, app_folder=str(Path.cwd()))
-    if request.cluster.attach_url is None and not custom.finds_new_cluster():
-        raise UsageError(
-            f"Without --attach, Quorumeter starts a new cluster, which the application behind "
-            f"{path} does not use, so k would have no effect. Pass --attach with the URL of the "
-            "application's database. To use a new cluster, pass --app with the command that starts "
-            f"the application, or read {URL_VARIABLE} in the locustfile."
-        )
+        custom = replace(custom, app=options.app, app_folder=str(Path.cwd()))
     if custom.kind == "sql":
         _require_sql(f"The SqlUser in {path}", request)
-    return custom
+    if custom.kind == "locust" and cluster.attach_url is None and not custom.app:
+        hosts = [user_class.host for user_class in locustfile.classes if user_class.host]
+        cluster = _background_at(hosts, cluster) or cluster
+        if cluster.attach_url is None:
+            require_new_cluster(custom, cluster.selected_engine, hosts)
+    return custom, cluster
+
+
+def _background_at(hosts: Sequence[str], request: ClusterRequest) -> ClusterRequest | None:
+    """Return the request for the cluster of ``up``, if the users send their requests to it."""
+    for host in hosts:
+        background = lookup.with_node(host)
+        if background is None or background.owner is not None:
+            continue
+        if option := differing_option(request, background.spec):
+            raise UsageError(
+                f"{mask_urls(host)} belongs to the background cluster, and {option} does not match "
+                "that cluster. Omit the option, or remove the host to measure a new cluster."
+            )
+        print_note("That is the background cluster. The sweep uses it, and restores k afterward.")
+        url = next(url for url in background.urls if is_same_port(url, host))
+        attached = ClusterRequest(attach_url=url, engine=background.spec.engine)
+        return replace(attached.over(request), links=request.links)
+    return None
+
+
+def require_new_cluster(custom: CustomWorkload, engine: Engine, hosts: Sequence[str] = ()) -> None:
+    """Refuse plain Locust users whose requests would not reach a cluster that Quorumeter starts."""
+    if custom.finds_new_cluster():
+        return
+    host = mask_urls(next(iter(hosts), custom.host))
+    if engine.serves_http_users:
+        store = (
+            "To measure a new cluster of the built-in store, remove the host. To measure the store "
+            f"that runs at that host, add --attach {host or 'URL'}. "
+        )
+    else:
+        store = ""
+    raise UsageError(
+        f"The users of {custom.name} send their requests to {host or 'their own host'}, and not to "
+        f"the new cluster that Quorumeter would start, so k would have no effect. {store}For an "
+        "application, pass --attach with the URL of its database, or use sweep --app to start it "
+        f"on a new cluster. A locustfile can also read that cluster's URL from {URL_VARIABLE}."
+    )
 
 
 def read_locustfile(
@@ -141,35 +187,60 @@ def read_locustfile(
     cluster: ClusterRequest,
     users: int | None = None,
     *,
-    has_rate: bool = False,
+    may_load_leader: bool = False,
 ) -> CustomWorkload:
     """Import a locustfile, check its options, and say how they were understood.
 
     Args:
         users: how many plain Locust users will run; None if that is chosen later.
-        has_rate: whether a `KvUser` will run in an open loop.
+        may_load_leader: whether users without a host get the leader, if the engine permits it.
     """
-    arguments = options.locust_options or ()
-    absolute = locustfiles_beside(path, Path())
-    # A file may read the variable when it is imported, but a local cluster has no port yet.
-    scheme = next(iter(cluster.selected_engine.schemes), "http")
-    url = cluster.attach_url or f"{scheme}://{HOST}:0"
+    locustfile = _inspect(path, options, cluster, users or 1)
+    has_counts = users is not None
+    return _workload_of(
+        locustfile, path, options, cluster, has_counts=has_counts, may_load_leader=may_load_leader
+    )
+
+
+def _inspect(path: Path, options: CustomRequest, cluster: ClusterRequest, users: int) -> Locustfile:
     locustfile = inspect_locustfile(
-        absolute, arguments, {URL_VARIABLE: url}, host=options.host or "", users=users or 1
+        locustfiles_beside(path, Path()),
+        options.locust_options or (),
+        {URL_VARIABLE: _url_before_start(cluster)},
+        host=options.host or "",
+        users=users,
     )
     for note in locustfile.notes:
         print_problem(note)
-    if has_rate and locustfile.kind == "key-value" and len(locustfile.classes) > 1:
-        names = series([user_class.name for user_class in locustfile.classes])
-        print_problem(
-            f"At a fixed rate, each load process runs only one of the classes {names} in {path}. "
-            "Combine their requests in one class, or name one class in --locust-options."
-        )
-    host = ""
+    return locustfile
+
+
+def _url_before_start(cluster: ClusterRequest) -> str:
+    """A file may read the leader's URL when it is imported, but a local cluster has no port yet."""
+    scheme = next(iter(cluster.selected_engine.schemes), "http")
+    return cluster.attach_url or f"{scheme}://{HOST}:0"
+
+
+def _workload_of(
+    locustfile: Locustfile,
+    path: Path,
+    options: CustomRequest,
+    cluster: ClusterRequest,
+    *,
+    has_counts: bool,
+    may_load_leader: bool,
+) -> CustomWorkload:
+    host, loads_leader = "", False
     if locustfile.kind == "locust":
         if locustfile.host:
             host = parse_host(locustfile.host, "The host in Locust's settings")
-        _announce(path, locustfile.classes, url, has_counts=users is not None)
+        classes, leader_url = locustfile.classes, _url_before_start(cluster)
+        # Locust gives a host to all classes or to none.
+        has_host = any(user_class.host for user_class in classes)
+        if may_load_leader and cluster.selected_engine.serves_http_users and not has_host:
+            loads_leader = True
+            classes = tuple(UserClass(user.name, user.users, leader_url) for user in classes)
+        _announce(path, classes, leader_url, has_counts=has_counts)
     elif options.host is not None:
         raise UsageError(
             f"--host cannot be used with {path}, whose users connect directly to the cluster. "
@@ -177,10 +248,11 @@ def read_locustfile(
         )
     return CustomWorkload(
         kind=locustfile.kind,
-        path=str(absolute),
+        path=str(locustfiles_beside(path, Path())),
         scripts=locustfile.files,
         host=host,
-        arguments=arguments,
+        loads_leader=loads_leader,
+        arguments=options.locust_options or (),
     )
 
 
@@ -192,8 +264,8 @@ def _announce(
     for user_class in classes:
         if user_class.host is None:
             raise UsageError(
-                f"{path} does not say where to send its requests. Pass the address of your "
-                "application with --host."
+                f"{user_class.name} in {path} does not say where to send its requests. Pass the "
+                "address of your application with --host."
             )
         users = count(user_class.users, "user") if user_class.users else "no users (raise --users)"
         host = "the cluster" if user_class.host == leader_url else mask_urls(user_class.host)
@@ -245,7 +317,10 @@ def check_same_host(scenario: Scenario) -> None:
         cluster = ClusterRequest(
             engine=scenario.engine.name, attach_url=attached.url if attached else None
         )
-        if read_locustfile(Path(custom.path), options, cluster, scenario.users).host != custom.host:
+        now = read_locustfile(
+            Path(custom.path), options, cluster, scenario.users, may_load_leader=custom.loads_leader
+        )
+        if (now.host, now.loads_leader) != (custom.host, custom.loads_leader):
             raise UsageError(
                 "The run used the host in its locustfile, which LOCUST_HOST or a configuration "
                 "file of Locust now overrides. Remove that setting, or start a new run."

@@ -33,9 +33,14 @@ from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
 from orchestration.system.interrupt import Interrupted
 from orchestration.text import count
-from orchestration.trials.locust import LoadgenError, LostWorkerError, UnfitWorkerError
+from orchestration.trials.locust import (
+    LoadgenError,
+    LostWorkerError,
+    UnfitWorkerError,
+    own_exit_code,
+)
 from orchestration.trials.row import append_row, at_quorum, empty_result, trial_row, with_reason
-from orchestration.trials.watch import TrialWatch
+from orchestration.trials.watch import TrialWatch, compare_after
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -242,6 +247,7 @@ class Measurement:
             round_trip_ms=run.round_trip_ms,
             is_log_unchanged=run.is_log_unchanged,
             node_ids=run.node_ids,
+            own_exit_code=own_exit_code(self._folder.trial(planned)),
         )
         return row, run.failure
 
@@ -310,8 +316,10 @@ class Measurement:
         watch = self._watches.get(spec)
         if watch is None:
             attached = self._engine if self.scenario.cluster.place == "attached" else None
-            has_own_data = custom is not None and custom.kind != "key-value"
-            watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
+            compare = partial(
+                compare_after, custom, cluster, self._engine, is_shared=attached is not None
+            )
+            watch = self._watches[spec] = TrialWatch(cluster, attached, compare=compare)
         started_at = timestamp(now())
         failure = None
         waits = _TrialWaits(self.scenario, cluster)

@@ -17,7 +17,7 @@ from orchestration.engines.interface.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runs.records import TrialRow
-from orchestration.system.terminal import silent_console
+from orchestration.system.terminal import silent_console, wrapped
 from orchestration.text import ABSENT, count, exact, fixed, ms
 
 REFRESH_PER_S = 4
@@ -46,7 +46,9 @@ class Progress:
         self._started_at = self._last_step_at = clock()
 
     def say(self, text: str, *, is_result: bool = False) -> None:
-        """Print a text. Only results are wrapped, since other texts may have commands to paste."""
+        """Print a text. Any other than a result may have commands to paste."""
+        if not is_result:
+            text = wrapped(text, self._console)
         soft_wrap = not (is_result and self._console.is_terminal)
         self._console.print(text, markup=False, emoji=False, highlight=False, soft_wrap=soft_wrap)
 
@@ -168,7 +170,7 @@ class LiveProgress(Progress):
 
     def trial_started(self, trial: PlannedTrial, index: int) -> None:
         super().trial_started(trial, index)
-        self.show(f"{_block(trial)}, {_quorum(trial)}")
+        self.show(_name(trial))
         self._load = Text("warming up", style="dim")
 
     def row(self, row: TimelineRow) -> None:
@@ -199,7 +201,7 @@ def _quorum(trial: PlannedTrial) -> str:
 def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
     """Return a trial's rate and latency, and what went wrong if anything did."""
     parts = [
-        f"{_block(trial)} {_quorum(trial)}",
+        _name(trial),
         f"{fixed(row.achieved_rate or 0.0, 1)}/s",
         f"p50 {_ms(row.response_ms.p50)}",
         f"p99 {_ms(row.response_ms.p99)}",
@@ -207,14 +209,17 @@ def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
     if errors := sum(row.errors.values()):
         parts.append(count(errors, "error"))
     if row.status != "ok":
-        parts.append(f"{row.status}: {row.reason}")
+        is_distorted = row.status in {"machine-bound", "generator-bound"}
+        parts.append(f"{'distorted' if is_distorted else row.status}: {row.reason}")
     return "  ".join(parts)
 
 
-def _block(trial: PlannedTrial) -> str:
+def _name(trial: PlannedTrial) -> str:
     if trial.pilot_step:
-        return f"pilot at {exact(trial.rate_per_s or 0)}/s"
-    return "burn-in" if trial.attempt == BURN_IN else f"block {trial.block + 1}"
+        return f"{_quorum(trial)}, trying {exact(trial.rate_per_s or 0)}/s"
+    if trial.attempt == BURN_IN:
+        return f"{_quorum(trial)}, warm-up trial"
+    return f"{_quorum(trial)}, trial {trial.block + 1}"
 
 
 def describe_row(row: TimelineRow) -> str:

@@ -22,6 +22,7 @@ DRILL: Final = "drill"
 REHEARSAL: Final = "rehearsal"
 ESTIMATE: Final = "estimate"
 SET_ASIDE_FILE: Final = "set_aside.jsonl"
+LOCUST_PAGE: Final = "locust.html"
 OUT_REMEDY: Final = "Pass --out with a folder that you can write to."
 # Raised when a field has another name or meaning.
 SCHEMA = 2

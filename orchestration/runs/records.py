@@ -18,6 +18,7 @@ from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat import renamed
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
+from orchestration.config.scenario import PlannedTrial
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
@@ -33,7 +34,7 @@ from orchestration.input_files import (
 )
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.runs import released_reasons
-from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
+from orchestration.runs.folder import LOCUST_PAGE, SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
@@ -182,6 +183,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         queued: how many requests waited for a connection of the load generator.
         node_ids: the names of the nodes that the run started, by URL. Their logs have the same
             names.
+        own_exit_code: the exit code that a locustfile set, which the run ignores; absent if 0.
         status: the status.
         reason: why the status is not ``ok``, for people.
         reason_code: the reason for programs, as a code from ``orchestration/runs/reasons.py``.
@@ -240,6 +242,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     queued: int | None = None
     parity: Parity = Parity("error")
     node_ids: dict[str, str] = {}
+    own_exit_code: int = 0
     status: TrialStatus = msgspec.field(default="ok", name="stamp")
     reason: str = ""
     reason_code: str = ""
@@ -454,6 +457,24 @@ class Run(msgspec.Struct, frozen=True):
     set_aside: list[TrialRow] = []
     """Burn-ins, and attempts that were repeated: no figure is computed from them."""
     timeline: list[TrialSecond] = []
+    locust_pages: frozenset[str] = frozenset()
+    """The paths of Locust's own reports, relative to the run's folder."""
+
+    def locust_page(self, row: TrialRow) -> str:
+        """Return the path of Locust's own report of a trial, or "" if the run has none."""
+        # Only the trials of a search have their rate in their folder's name.
+        for rate in (None, row.rate):
+            trial = PlannedTrial(
+                block=row.block,
+                k=row.k,
+                seed=0,
+                ack=cast("Ack", row.kind),
+                rate_per_s=rate,
+                attempt=row.attempt,
+            )
+            if (path := f"trials/{trial.folder}/{LOCUST_PAGE}") in self.locust_pages:
+                return path
+        return ""
 
     @property
     def has_mismatch(self) -> bool:
@@ -499,7 +520,11 @@ def read_run(run_dir: Path) -> Run:
     set_aside, _ = _read_rows(run_dir / SET_ASIDE_FILE)
     settings = manifest.cluster.assignments
     rows = [replace(row, engine_settings=settings) for row in rows]
-    return Run(manifest, rows, lost_line, set_aside, _read_timeline(run_dir / "timeline.csv"))
+    timeline = _read_timeline(run_dir / "timeline.csv")
+    pages = (
+        page.relative_to(run_dir).as_posix() for page in run_dir.glob(f"trials/*/{LOCUST_PAGE}")
+    )
+    return Run(manifest, rows, lost_line, set_aside, timeline, frozenset(pages))
 
 
 def _read_timeline(path: Path) -> list[TrialSecond]:

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import IO, Any, TextIO, cast
 
+from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.table import Table
@@ -22,6 +23,8 @@ from rich.text import Text
 
 # Wider than any table.
 _UNLIMITED = 100_000
+# A code span counts as a part of one word.
+_WORD = re.compile(r"(?:`[^`]*`|[^ ])+")
 
 # Errors of a pipe without a reader; EINVAL only on Windows.
 _CLOSED_PIPE_ERRORS = {errno.EPIPE, errno.ESHUTDOWN, *({errno.EINVAL} if os.name == "nt" else ())}
@@ -106,12 +109,36 @@ def print_whole(console: Console, table: Table) -> None:
 
 def print_problem(sentence: str) -> None:
     """Print an error or a warning on stderr."""
-    make_console(stderr=True).print(f"quorumeter: {sentence}", soft_wrap=True)
+    print_note(f"quorumeter: {sentence}")
 
 
 def print_note(text: str) -> None:
     """Print progress or a path on stderr, so that stdout has only the result."""
-    make_console(stderr=True).print(text, soft_wrap=True)
+    console = make_console(stderr=True)
+    console.print(wrapped(text, console), soft_wrap=True)
+
+
+def wrapped(text: str, console: Console) -> str:
+    """Break sentences between words, where a terminal would break them inside a word or a URL.
+
+    A line break would be pasted with a command. Commands are therefore left to the terminal: they
+    are in code spans, on indented lines, or at the end of a line that has no final punctuation.
+    """
+    if not console.file.isatty():
+        return text  # in a log, a search finds the whole line
+    lines = []
+    for line in text.split("\n"):
+        if line.startswith(" ") or not line.endswith((".", ":", "?")):
+            lines.append(line)
+            continue
+        row = ""
+        for word in _WORD.findall(line):
+            if row and cell_len(f"{row} {word}") > console.width:
+                lines.append(row)
+                row = ""
+            row = f"{row} {word}" if row else word
+        lines.append(row)
+    return "\n".join(lines)
 
 
 def print_json(text: str) -> None:

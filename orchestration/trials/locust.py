@@ -15,12 +15,12 @@ from dataclasses import dataclass, fields
 from functools import partial
 from pathlib import Path
 
-from orchestration.config.custom_workload import URL_VARIABLE, CustomWorkload
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import PlannedTrial, Scenario, Workload
 from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract import user_folders
-from orchestration.load.contract.locustfile import PROGRAM
+from orchestration.load.contract.locustfile import EXIT_CODE_FILE, PROGRAM, URL_VARIABLE
 from orchestration.load.contract.passwords import mask_files, mask_urls
 from orchestration.load.contract.plan import (
     CLIENT_TIMEOUT_S,
@@ -38,6 +38,7 @@ from orchestration.load.contract.results import (
     read_trial,
     timeline_path,
 )
+from orchestration.runs.folder import LOCUST_PAGE
 from orchestration.system import processes
 from orchestration.system.cores import Cores
 from orchestration.system.forking import Process
@@ -106,7 +107,7 @@ def make_runner(
 def _host(scenario: Scenario, leader_url: str) -> str:
     """Return where the users send their requests; "" if their locustfile says so itself."""
     custom = scenario.custom
-    if custom is None or custom.kind == "key-value":
+    if custom is None or custom.kind == "key-value" or custom.loads_leader:
         return leader_url
     if custom.kind == "sql":
         return scenario.engine.sql_url(scenario.cluster, leader_url)
@@ -312,6 +313,14 @@ def _result(locust_run: LocustRun, locust: Process, log_path: Path) -> TrialResu
     return result
 
 
+def own_exit_code(folder: Path) -> int:
+    """Return the exit code that a user's locustfile set in the run that wrote to this folder."""
+    try:
+        return int((folder / EXIT_CODE_FILE).read_text(encoding="ascii"))
+    except (OSError, ValueError):
+        return 0
+
+
 def logged_cause(log_path: Path) -> str:
     """Return a clause on why Locust exited, to append to a sentence; "" if it logged nothing.
 
@@ -392,7 +401,7 @@ def command_line(locust_run: LocustRun) -> list[str]:
     if not locust_run.url:
         del options["host"]
     if locust_run.has_html:
-        options["html"] = folder / "locust.html"
+        options["html"] = folder / LOCUST_PAGE
     flags = ["--headless", "--only-summary"]
     if locust_run.workers is not None:
         flags.append("--master")

@@ -27,7 +27,7 @@ from orchestration.trials.watch import Observations
 LOOP_TIMER_MS = 1.0
 # Fields of a `TrialRow` that are filled in when it is read, and those that are stored only if set.
 _UNSTORED = ("engine_settings", "is_of_first_version")
-_OPTIONAL = ("quorum_setting", "round_trip_ms", "is_log_unchanged", "node_ids")
+_OPTIONAL = ("quorum_setting", "round_trip_ms", "is_log_unchanged", "node_ids", "own_exit_code")
 
 
 def trial_row(

@@ -5,10 +5,12 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple, TypeVar
 
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.engines.interface.capabilities import (
     CountsRelayedChunks,
     CountsUnconfirmed,
     CountsWrites,
+    positions_of,
 )
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
@@ -54,14 +56,17 @@ class TrialWatch:
 
     Args:
         attached: the engine of an existing cluster, whose servers may run on this machine.
-        has_own_data: whether the workload writes to tables or keys that the replica check does not
-            read. Replicas are then compared by log position.
+        compare: the replica check, if it is not the cluster's own.
     """
 
     def __init__(
-        self, cluster: Cluster, attached: Engine | None = None, *, has_own_data: bool = False
+        self,
+        cluster: Cluster,
+        attached: Engine | None = None,
+        *,
+        compare: Callable[[], Parity] | None = None,
     ) -> None:
-        self._has_own_data = has_own_data
+        self._compare = compare or cluster.compare
         self._cluster = cluster
         self._attached = attached
         self._machine: MachineWatch
@@ -103,11 +108,26 @@ class TrialWatch:
             unconfirmed=max(_unconfirmed(self._cluster) - self._unconfirmed, 0),
         )
 
-    def _compare(self) -> Parity:
-        if not self._has_own_data:
-            return self._cluster.compare()
-        timeout_s = SETTLE_TIMEOUT_S if self._attached else math.inf
-        return compare_positions(self._cluster, timeout_s=timeout_s)
+
+def compare_after(
+    custom: CustomWorkload | None, cluster: Cluster, engine: Engine, *, is_shared: bool
+) -> Parity:
+    """Compare the replicas after a load has stopped: key by key, or else by log position.
+
+    Args:
+        custom: None for a built-in workload.
+        is_shared: whether the cluster may have other clients.
+    """
+    if custom is None or custom.kind == "key-value":
+        return cluster.compare()
+    if engine.serves_http_users:
+        position = _leader_position(cluster)
+        parity = cluster.compare()
+        # The user's keys cannot be told from those of another client that is still writing.
+        has_other_writer = is_shared and _leader_position(cluster) != position
+        if parity.status == "match" or not has_other_writer:
+            return parity
+    return compare_positions(cluster, timeout_s=SETTLE_TIMEOUT_S if is_shared else math.inf)
 
 
 def _result_or_none(ask: Callable[[], T]) -> T | None:
@@ -115,6 +135,11 @@ def _result_or_none(ask: Callable[[], T]) -> T | None:
     with suppress(ClusterError):
         return ask()
     return None
+
+
+def _leader_position(cluster: Cluster) -> int | None:
+    positions = _result_or_none(lambda: positions_of(cluster))
+    return positions.leader if positions else None
 
 
 def _written(cluster: Cluster) -> Written | None:

@@ -3,6 +3,8 @@
 import contextlib
 import json
 import re
+import shlex
+import signal
 import subprocess
 import sys
 
@@ -12,7 +14,9 @@ import pytest
 from playwright.sync_api import expect
 
 from orchestration.system.network import free_ports
+from tests.cluster.background import served
 from tests.cluster.nodes import (
+    CORRUPTION,
     ROOT,
     START_TIMEOUT_S,
     build_cluster,
@@ -20,6 +24,8 @@ from tests.cluster.nodes import (
     http_client,
     wait_until,
 )
+from tests.cluster.tool import Tool, assert_told, rows_of
+from tests.cluster.web import Web, playing
 
 TOKEN = "a-token-for-swagger"
 RECIPE = {"ROLE": "leader", "NODE_ID": "leader-local", "WRITE_QUORUM": "1"}
@@ -212,3 +218,283 @@ def test_every_form_works_as_swagger_ui_fills_it_in(start_cluster, open_offline)
 def test_redoc_shows_the_api(start_cluster, open_offline):
     page = open_offline(start_cluster().leader.url, "/redoc")
     expect(page.get_by_text("Writes a value, and responds once")).to_be_visible()
+
+
+# --- the README's section on the store --------------------------------------------------------
+
+
+@pytest.fixture
+def tool(tmp_path):
+    """The command on a terminal of 80 columns, without a background cluster at the end."""
+    yield (tool := Tool(tmp_path, columns=80))
+    tool.run("down")
+    tool.assert_nothing_left()
+
+
+def test_commands_of_the_readme_change_k_and_store_a_key(tool, require_program):
+    require_program("curl")
+    text = (ROOT / "README.md").read_text("utf-8")
+    _, *commands = re.findall(r"^\$ (.*)", text, re.MULTILINE)
+    leader_url = start_background(tool, followers=5)
+    outputs = []
+    for command in commands:
+        program, *arguments = shlex.split(
+            command.replace("http://127.0.0.1:8000", leader_url), comments=True
+        )
+        if program == "quorumeter":
+            done = tool.run(*arguments)
+        else:
+            words = [program, "--noproxy", "*", "--fail", *arguments]
+            done = subprocess.run(words, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, (command, done.stderr)
+        outputs.append(done.stdout)
+    quorum, written, read, replicas = map(json.loads, outputs[:4])
+    assert outputs[0] in text
+    assert written["follower_acks"] >= quorum["write_quorum"] == 3
+    assert read["value"] == replicas["leader"]["greeting"] == "hello"
+
+
+def test_workload_of_100_writes_has_its_two_files(tool, tmp_path):
+    tool.run("sweep", "--workload", "seed", "--followers", "2", "--delay", "5", "--out", tmp_path)
+    assert [row["samples"] for row in rows_of(tmp_path)] == [100, 100]
+    assert json.loads((tmp_path / "perf_summary.json").read_text("utf-8"))
+    assert (tmp_path / "quorum_vs_latency.png").read_bytes()[:4] == b"\x89PNG"
+
+
+# --- any locustfile on the store --------------------------------------------------------------
+
+LOCUSTFILE = """
+from itertools import cycle
+from locust import HttpUser, constant, events, task
+
+KEYS = cycle(["key-1", "key-2", "key-3"])
+
+class Writer(HttpUser):
+    wait_time = constant(0.1)
+
+    @task
+    def write(self):
+        self.client.put(f"/kv/{next(KEYS)}", json={"value": "hello"}, name="/kv/{key}")
+"""
+FAILING_READ_AND_EXIT_CODE = """
+    @task
+    def read(self):
+        self.client.get("/kv/unwritten")
+
+@events.quitting.add_listener
+def _(environment, **_):
+    environment.process_exit_code = 3
+"""
+ONE_TRIAL = "--trials", "1", "--warmup", "0.5", "-t", "1"
+UNDO = "If this run is killed"
+
+
+@pytest.fixture
+def locustfile(tmp_path):
+    def write(more=""):
+        (path := tmp_path / "locustfile.py").write_text(LOCUSTFILE + more)
+        return path
+
+    return write
+
+
+def start_background(tool, followers=2, **environment):
+    done = tool.run("up", f"--followers={followers}", "--delay=0", "--json", **environment)
+    return json.loads(done.stdout)["leader_url"]
+
+
+def corrupt_follower2(folder):
+    """Returns the variables with which that follower stores a wrong value for key-1."""
+    (folder / "sitecustomize.py").write_text(CORRUPTION)
+    return {"PYTHONPATH": str(folder)}
+
+
+def in_one_line(text):
+    return " ".join(text.split())
+
+
+def test_example_of_the_guide_gets_the_leader_of_a_new_cluster(tool, tmp_path):
+    guide = (ROOT / "docs" / "guides" / "own-workload.md").read_text("utf-8")
+    (path := tmp_path / "locustfile.py").write_text(guide.split("```python")[1].split("```")[0])
+    done = tool.run("sweep", "-f", path, "--followers=2", "--quorum", "0,2", "-u", "4", *ONE_TRIAL,
+                    "--out", tmp_path)  # fmt: skip
+    assert_told(done.returncode, tmp_path)
+    assert [(row["users"], row["duration_s"], row["errors"]) for row in rows_of(tmp_path)] == [
+        (4, 1, {})
+    ] * 2
+    assert re.search(r"Parity: both followers matched .* \([1-9]\d* keys\)", done.stdout)
+
+
+def test_follower_that_differs_fails_the_sweep_and_its_key_is_named(tool, locustfile, tmp_path):
+    done = tool.run("sweep", "-f", locustfile(), "--followers=2", "--k=2", *ONE_TRIAL,
+                    "--out", tmp_path, **corrupt_follower2(tmp_path))  # fmt: skip
+    assert done.returncode == 1, done.stderr
+    assert re.fullmatch(
+        r"Parity: follower2 at \S+ differed from the leader after the trial \(.*: `key-1`\)\.",
+        done.stdout.splitlines()[-1],
+    )
+
+
+@pytest.mark.parametrize("way", ["--attach", "host in the file"])
+def test_sweep_uses_the_cluster_of_up_and_restores_its_k(tool, locustfile, tmp_path, way):
+    url = start_background(tool)
+    if way == "--attach":
+        options = ["-f", locustfile(), "--attach", url, "--yes"]
+    else:
+        options = ["-f", locustfile(f"    host = {url.replace('127.0.0.1', 'localhost')!r}")]
+    done = tool.run("sweep", *options, "--k=2", *ONE_TRIAL, "--out", tmp_path)
+    assert_told(done.returncode, tmp_path)
+    assert "Parity: both followers matched the leader" in done.stdout
+    assert UNDO not in done.stderr
+    with http_client(timeout_s=20) as client:
+        assert client.get(f"{url}/dump").json().keys() == {"key-1", "key-2", "key-3"}
+        assert client.get(f"{url}/admin/quorum").json()["write_quorum"] == 1
+
+
+def test_file_that_names_another_host_is_never_redirected(
+    tool, locustfile, start_cluster, tmp_path
+):
+    url, other = start_background(tool), start_cluster()
+    sweep = "sweep", "-f", locustfile(f"    host = {other.leader.url!r}"), "--k=1", *ONE_TRIAL
+    refusal = tool.run(*sweep, "--out", tmp_path)
+    assert refusal.returncode == 64
+    assert f"add --attach {other.leader.url}" in refusal.stderr
+
+    tool.run(*sweep, "--attach", url, "--yes", "--out", tmp_path)
+    assert other.get("key-1").status_code == 200
+    assert other.client.get(f"{url}/dump").json() == {}
+
+    advised = tool.run(*sweep, "--attach", other.leader.url, "--yes", "--out", tmp_path)
+    assert "Parity: both followers matched the leader" in advised.stdout
+    assert advised.stderr.count(UNDO) == 1  # Quorumeter did not start that cluster
+
+
+# --- the console and the report ---------------------------------------------------------------
+
+
+def test_sweep_counts_requests_names_failures_and_links_to_locust(
+    tool, locustfile, tmp_path, new_page
+):
+    done = tool.run("sweep", "-f", locustfile(FAILING_READ_AND_EXIT_CODE), "--followers=1",
+                    "--trials=1", "--warmup=0.5", "--run-time", "2s", "--out",
+                    tmp_path / "reports")  # fmt: skip
+    rows = sorted(rows_of(tmp_path / "reports"), key=lambda row: row["k"])
+    *lines, _parity = done.stdout.splitlines()
+    assert max(map(len, lines)) <= 80
+    assert "latency" in " ".join(lines[:3])
+    heading = next(number for number, line in enumerate(lines) if " failed " in line)
+    names = lines[heading].replace(" (ms)", "").split()
+    for row, line in zip(rows, lines[heading + 2 :], strict=False):
+        shown = dict(zip(names, line.split(), strict=False))
+        failed = row["errors"]["http_404"]
+        assert (int(shown["requests"]), int(shown["failed"])) == (row["samples"] + failed, failed)
+        assert float(shown["max"].rstrip("*^?")) == pytest.approx(
+            row["response_ms"]["max"], abs=0.5
+        )
+    printed = in_one_line(done.stdout)
+    assert '"GET /kv/unwritten" failed at k=0, 1' in printed
+    assert "catch_response" in printed
+    assert re.search(r"set exit code 3 in 2 trials, which the sweep ignores.*--threshold", printed)
+
+    again = tool.run("report", folder=tmp_path)
+    assert again.stdout == done.stdout
+
+    page = new_page((tmp_path / "reports" / "latest" / "report.html").as_uri())
+    page.get_by_text("Locust's own reports").click()
+    links = page.get_by_role("link", name="locust.html")
+    expect(links).to_have_count(2)
+    links.first.click()
+    expect(page.get_by_text("/kv/unwritten").first).to_be_visible()
+
+
+# --- the live page ----------------------------------------------------------------------------
+
+
+def stop_and_read(process):
+    process.send_signal(signal.SIGINT)
+    return process.communicate(timeout=60)[0]
+
+
+def test_web_runs_the_file_follows_a_failover_and_ends_with_its_results(tool, locustfile, new_page):
+    start_background(tool)
+    with tool.started("web", "-f", locustfile(), "-u", "3") as process:
+        said = served(process)
+        with Web(said) as web:
+            page = new_page(web.page, viewport={"width": 1366, "height": 768})
+            state = web.until(lambda state: state["rows"])
+            assert (state["chosen"]["load"], state["rows"][0]["failed"]) == ("3", "0")
+
+            page.get_by_role("button", name="Compare now").click()
+            expect(page.locator("#parity")).to_contain_text("both followers matched the leader")
+            web.await_writes()  # the load has resumed
+
+            web.click("delays", "1:3")
+            web.click("lead", "follower1", then="follower1 was promoted")
+            web.until(lambda state: state["seconds"][-1][4] and not state["seconds"][-1][5])
+
+            page.goto(str(web.base_url))
+            page.get_by_role("tab", name="Cluster").click()
+            chart = page.frame_locator("iframe").locator("#outcomes svg")
+            expect(chart).to_be_in_viewport(ratio=0.7)
+        ending = stop_and_read(process)
+    assert UNDO not in said + ending
+    assert "curl" not in said + ending
+    assert re.search(r"^ +PUT /kv/\{key\} .* [1-9][\d,]* +0\b", ending, re.MULTILINE)
+    assert "Parity: both followers matched the leader" in ending
+
+
+def test_web_with_users_has_a_closed_loop_and_names_a_key_that_differs(tool, tmp_path):
+    url = start_background(tool, **corrupt_follower2(tmp_path))
+    with http_client(timeout_s=20) as client:
+        client.put(f"{url}/kv/key-1", json={"value": "hello"}).raise_for_status()
+    with tool.started("web", "-u", "2") as process, Web(served(process)) as web:
+        web.click("opened", "")
+        web.until(lambda state: state["chosen"]["load"] == "2 clients" and state["rows"])
+        web.click("load", "0")
+        parity = web.until(lambda state: state["parity"]["tone"] == "bad")["parity"]
+        ending = stop_and_read(process)
+    assert re.search("follower2 differed from the leader .*key-1", parity["text"])
+    assert re.search("Parity: follower2 differed from the leader .*`key-1`", ending)
+
+
+def test_web_gives_a_file_the_leader_of_a_new_or_an_existing_cluster(
+    tool, locustfile, start_cluster
+):
+    for options in (["--followers=1"], ["--attach", start_cluster().leader.url, "--yes"]):
+        with playing(tool, "-f", locustfile(), *options) as web:
+            web.click("load", "5")
+            (row,) = web.until(lambda state: state["rows"])["rows"]
+        assert (row["requests"][0]["name"], row["failed"]) == ("PUT /kv/{key}", "0")
+
+
+# --- plain Locust, and the help ---------------------------------------------------------------
+
+
+def test_form_of_plain_locust_shows_the_leader_of_compose_without_scrolling(new_page, tmp_path):
+    [port] = free_ports(1)
+    url = f"http://127.0.0.1:{port}"
+    command = [sys.executable, "-m", "locust", "-f", ROOT / "locustfiles" / "writes.py"]
+    command += ["--web-host=127.0.0.1", f"--web-port={port}"]
+    locust = psutil.Popen(command, cwd=tmp_path, env=clean_environment())
+
+    def is_up():
+        with contextlib.suppress(httpx.TransportError), http_client(timeout_s=20) as client:
+            return client.get(url).is_success
+        return False
+
+    try:
+        wait_until(is_up, "Locust responds", START_TIMEOUT_S)
+        host = new_page(url, viewport={"width": 1366, "height": 768}).locator("input[name=host]")
+        expect(host).to_have_value("http://127.0.0.1:8000")
+        expect(host).to_be_in_viewport(ratio=1)
+    finally:
+        kill_tree(locust)
+
+
+def test_help_names_locust_and_fastapi_and_has_a_form_for_one_screen(tool):
+    assert re.search("Locust.*FastAPI", " ".join(tool.run("--help").stdout.splitlines()[:4]))
+    short, full = (tool.run("sweep", option).stdout for option in ("-h", "--help"))
+    assert len(short.splitlines()) <= 24 < len(full.splitlines())
+    assert "quorumeter sweep -f locustfile.py" in short
+    listing = subprocess.check_output([sys.executable, "-m", "nox", "-l"], cwd=ROOT, text=True)
+    assert re.findall(r"^[-*] (\w+)", listing, re.MULTILINE)[:3] == ["sweep", "web", "tests"]

@@ -37,6 +37,20 @@ POLL_S = 0.02
 RECONNECT_MAX_S = 0.1
 STORE_VARIABLES = NODE_VARIABLES | {"CLUSTER_TOKEN"}
 
+# As sitecustomize.py, this runs at the start of every process. One node then stores a wrong value.
+CORRUPTION = """
+import os
+from kv_app.core.messages import Version
+from kv_app.replica.state import State
+
+def put(state, key, version, put_correctly=State._put):
+    if (os.environ["NODE_ID"], key) == ("follower2", "key-1"):
+        version = Version("corrupt", version.epoch, version.seq)
+    return put_correctly(state, key, version)
+
+State._put = put
+"""
+
 
 def clean_environment(**variables: str) -> dict[str, str]:
     """The environment of this process without settings of the store, and with the given ones."""

@@ -12,7 +12,7 @@ import pytest
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from tests.cluster.nodes import wait_until
+from tests.cluster.nodes import CORRUPTION, wait_until
 from tests.cluster.tool import Tool, assert_told, calmly, rows_of, run_folder, wait_rows
 
 # macOS cannot give a process cores of its own.
@@ -41,21 +41,6 @@ def test_short_sweep_measures_each_k_and_compares_the_replicas(tool, tmp_path):
     assert (tmp_path / "latest" / "report.html").stat().st_size
 
 
-# Python runs this at the start of every process. It makes one node store a wrong value.
-CORRUPTION = """
-import os
-from kv_app.core.messages import Version
-from kv_app.replica.state import State
-
-def put(state, key, version, put_correctly=State._put):
-    if (os.environ["NODE_ID"], key) == ("follower2", "key-1"):
-        version = Version("corrupt", version.epoch, version.seq)
-    return put_correctly(state, key, version)
-
-State._put = put
-"""
-
-
 @pytest.mark.smoke
 def test_a_follower_that_differs_is_named_with_its_key(tool, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(CORRUPTION)
@@ -81,7 +66,7 @@ def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
     assert "<b>my note</b>" in (tmp_path / "index.html").read_text("utf-8")
     assert "only k=0 was run" in " ".join(done.stdout.split())
     assert "Measuring 1 trial at k=0 will take" in done.stderr
-    assert re.findall(r"\[.*\] .* k=\d", done.stderr) == ["[1/1] block 1 k=0"]
+    assert re.findall(r"\[.*\] k=\d", done.stderr) == ["[1/1] k=0"]
     assert len([*run_folder(tmp_path).glob("trials/*")]) == 1
     mean_ms = {row["k"]: row["response_ms"]["mean"] for row in rows_of(tmp_path)}
     assert mean_ms.keys() == {0, 1, 2, 3}

@@ -32,24 +32,27 @@ class Tool:
 
     home: Path
     mark: str = field(default_factory=lambda: secrets.token_hex(8))
+    columns: int = 100
 
     @property
     def environment(self) -> dict[str, str]:
         """What the command inherits."""
         state = str(self.home / "state")
         return clean_environment(
-            **{MARK: self.mark}, QUORUMETER_STATE_DIR=state, NO_COLOR="1", COLUMNS="100"
+            **{MARK: self.mark}, QUORUMETER_STATE_DIR=state, NO_COLOR="1", COLUMNS=str(self.columns)
         )
 
     def command(self, *arguments: str | Path) -> list[str]:
         return [sys.executable, "-m", "orchestration", *map(str, arguments)]
 
-    def run(self, *arguments: str | Path, **environment: str) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *arguments: str | Path, folder: Path = ROOT, **environment: str
+    ) -> subprocess.CompletedProcess[str]:
         """Runs the command to its end."""
         return subprocess.run(
             self.command(*arguments),
             env={**self.environment, **environment},
-            cwd=ROOT,
+            cwd=folder,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

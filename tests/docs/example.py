@@ -100,6 +100,8 @@ def draw():
     for path in EXAMPLE.rglob("*.*"):
         if path.suffix not in KEPT or path.name in LEFT_OUT:
             path.unlink()
+    memo = EXAMPLE / "advice" / "report.html"  # it links to the list of runs, which is left out
+    memo.write_text(re.sub(' · <a id="index".*?</a>', "", memo.read_text("utf-8")), "utf-8")
     for folder in (EXAMPLE, EXAMPLE / "drill"):
         draw_without_footnote(folder)
     for page, with_part in PARTS.items():

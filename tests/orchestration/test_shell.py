@@ -4,6 +4,8 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from orchestration import shell
 
 WORDS = [
@@ -23,3 +25,9 @@ def test_shell_passes_each_word_on(tmp_path):
     command = shell.join([sys.executable, program, *WORDS])
     output = subprocess.check_output(command, shell=True, stdin=subprocess.DEVNULL)  # noqa: S602
     assert json.loads(output) == WORDS
+
+
+@pytest.mark.parametrize("typed", ["-t 9 --quorum 1", "-t9 -k1", "--run-time=9 --quorum=1"])
+def test_suggested_value_replaces_an_option_under_any_of_its_names(typed):
+    words = shell.with_options(typed.split(), {"--duration": 30, "--k": 2})
+    assert words == ["--duration", "30", "--k", "2"]

@@ -1,5 +1,6 @@
 """Runs ``quorumeter up``, ``node`` and ``down``."""
 
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -117,14 +118,16 @@ def _announce(background: Background, engine: Engine, k: int | None, *, is_json:
         print_document({**urls, "engine": engine.name, "password_file": password_file})
         return
     lines = {
-        engine.leader_noun: background.leader_url,
-        plural(engine.follower_noun): " ".join(follower_urls) or "none",
+        engine.leader_noun: [background.leader_url],
+        plural(engine.follower_noun): follower_urls or ["none"],
     }
     if password_file:
-        lines["password"] = f"in the file {password_file}, where other commands find it"
+        lines["password"] = [f"in the file {password_file}, where other commands find it"]
     width = max(map(len, lines))
-    for label, text in lines.items():
-        print_line(f"{label.capitalize():{width}} {text}")
+    # A terminal would break a long line inside a URL.
+    separator = f"\n{'':{width}} " if sys.stdout.isatty() else " "
+    for label, texts in lines.items():
+        print_line(f"{label.capitalize():{width}} {separator.join(texts)}")
     if engine.quorum_is_of == "client" and k is not None:
         print_line(f"Each client chooses its write quorum. A failover assumes k={k}.")
     print_line("The cluster is running in the background. Stop it with: quorumeter down")

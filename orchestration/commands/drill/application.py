@@ -18,8 +18,9 @@ from orchestration.commands.drill.records import (
 from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.config.cluster import ClusterRequest
-from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
+from orchestration.config.custom_workload import CustomRequest, CustomWorkload
 from orchestration.errors import QuorumeterError, UsageError
+from orchestration.load.contract.locustfile import URL_VARIABLE
 from orchestration.load.contract.passwords import mask_files
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.request_log import (

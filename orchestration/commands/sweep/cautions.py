@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orchestration.analysis.stats import STATISTICS
+from orchestration.commands.sweep.failures import failures
 from orchestration.commands.sweep.headline import same_except_k
 from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.results import Summary
@@ -18,6 +19,7 @@ from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
 from orchestration.runs.records import Run
+from orchestration.text import count, series
 from orchestration.trials.local_target import is_on_this_machine
 
 # If the p99 is this many times the uncorrected p99, the cluster stalled.
@@ -164,7 +166,8 @@ def _notes(
     ]
     lacking = [name for name in STATISTICS if any(name not in shown for shown in measured)]
     if lacking and not summary.advice:  # longer trials of a distorted run would not help
-        yield Caution(f"There are too few samples for {lacking[0]}.", "Increase --duration.")
+        length = "TOTAL_WRITES" if run.manifest.settings.workload == "seed" else "--duration"
+        yield Caution(f"There are too few samples for {lacking[0]}.", f"Increase {length}.")
 
 
 def _has_stalled(configuration: Configuration) -> bool:
@@ -180,12 +183,14 @@ def _conditions(
     if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
     yield from map(Caution, wording.flush_warnings(manifest))
-    if counts := [
-        f"{sections.errors(configuration)} at {label}"
-        for label, configuration in labeled(configurations)
-        if configuration.errors
-    ]:
-        yield Caution(f"Latencies exclude these errors: {'; '.join(counts)}.")
+    yield from failures(run, configurations)
+    if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):
+        trials = count(sum(bool(row.own_exit_code) for row in run.rows), "trial")
+        yield Caution(
+            f"The locustfile set exit code {series([*map(str, exit_codes)], 'or')} in {trials}, "
+            "which the sweep ignores.",
+            'To fail the sweep on a limit, pass one such as `--threshold "mean<50ms"`.',
+        )
     if any(OTHER_REQUESTS in configuration.operations for configuration in configurations):
         yield Caution(f"Rare names count as {OTHER_REQUESTS}.", "Group them with Locust's `name=`.")
     codes = {note.reason.code for configuration in configurations for note in configuration.remarks}

@@ -64,7 +64,8 @@ def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
 def draw_quorums(run: Run, summary: Summary, title: str = "") -> Figure:
     configurations = summary.configurations
     with report_charts.style():
-        figure = _main_figure(run, summary, _subtitle(run, configurations), title)
+        subtitle = f"{_subtitle(run, configurations)} Small dots are single trials."
+        figure = _main_figure(run, summary, subtitle, title)
         if not (panels := _panels(configurations)):
             return figure
         place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2, "wspace": 0.08}

@@ -1,7 +1,6 @@
 """The replica checks of a whole sweep: its parity line, and a table with a row per follower."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
 
 from orchestration.commands.sweep.derived import trials_run
 from orchestration.engines.interface.replica_check import ParityStatus, ReplicaParity
@@ -9,12 +8,10 @@ from orchestration.findings import wording
 from orchestration.findings.configurations import PARITIES
 from orchestration.report import sections
 from orchestration.report.document import Column, Judgement, Table, Tone, words
-from orchestration.report.markup import code, literal
+from orchestration.report.markup import literal
+from orchestration.report.parity import all_of, detail_of, problem_of
 from orchestration.runs.records import Run, TrialRow
 from orchestration.text import count, plural, series
-
-NAMED_KEYS: Final = 3
-KEY_CHARACTERS: Final = 60
 
 
 def parity_line(run: Run) -> Judgement:
@@ -59,7 +56,7 @@ def parity_table(run: Run) -> Table:
         words("result", [check.status for check in worst], tones=sections.STATUS_TONES),
         Column("matching trials", matches),
     ]
-    details = ["" if check.status == "match" else _detail(check) for check in worst]
+    details = ["" if check.status == "match" else detail_of(check) for check in worst]
     if any(details):
         columns.append(words("detail", details))
     method = "key by key" if _compares_keys(run) else "by log position only"
@@ -83,7 +80,12 @@ def _describe_match(run: Run, trials: Sequence[TrialRow]) -> str:
     who = _compared(trials, engine.follower_noun)
     when = _after(len(trials), len(trials), "trial")
     if not _compares_keys(run):
-        why = "the workload has its own" if _has_own_data(run) else "that requires --follower"
+        if not _has_own_data(run):
+            why = "that requires --follower"
+        elif engine.serves_http_users and wording.is_attached(run.manifest):
+            why = "other clients may have been writing"
+        else:
+            why = "the workload has its own"
         return (
             f"{who} reached the {engine.leader_noun}'s log position {when} (no data was "
             f"compared, because {why})"
@@ -101,7 +103,7 @@ def _compared(trials: Sequence[TrialRow], noun: str) -> str:
     size, *other_sizes = {len(row.parity.replicas) for row in trials}
     if other_sizes:
         return f"all {plural(noun)}"
-    return {1: f"the {noun}", 2: f"both {plural(noun)}"}.get(size, f"all {count(size, noun)}")
+    return all_of(size, noun)
 
 
 def _problems(
@@ -109,12 +111,11 @@ def _problems(
 ) -> Iterator[str]:
     """Yield a clause for each group of followers that had this status for the same reason."""
     engine = wording.engine_of(run.manifest)
-    verb = "differed from" if status == "mismatch" else "could not be compared with"
-    predicate = f"{verb} the {engine.leader_noun}"
+    predicate = problem_of(status, engine)
     groups: dict[tuple[int, str], list[str]] = {}
     for name, checks in _by_follower(trials).items():
         if failed := [check for check in checks if check.status == status]:
-            groups.setdefault((len(failed), _detail(failed[0])), []).append(literal(name))
+            groups.setdefault((len(failed), detail_of(failed[0])), []).append(literal(name))
     for (times, detail), names in groups.items():
         yield f"{series(names)} {predicate} {_after(times, len(trials), trial_noun)} ({detail})"
     if unnamed := sum(row.parity.status == status and not row.parity.replicas for row in trials):
@@ -125,15 +126,6 @@ def _after(times: int, trials: int, noun: str) -> str:
     if trials == 1:
         return f"after the {noun}"
     return f"after {'each' if times == trials else times} of {count(trials, noun)}"
-
-
-def _detail(check: ReplicaParity) -> str:
-    keys = [*(check.mismatch_keys or ()), *(check.extra_keys or ())]
-    named = [code(sections.shortened(key, KEY_CHARACTERS)) for key in keys[:NAMED_KEYS]]
-    if len(keys) > NAMED_KEYS:
-        named.append("others")
-    parts = [literal(check.detail.removesuffix(".")), series(named)]
-    return ": ".join(filter(None, parts)) or "no detail was recorded"
 
 
 def _by_follower(trials: Iterable[TrialRow]) -> dict[str, list[ReplicaParity]]:
@@ -151,13 +143,16 @@ def _has_own_data(run: Run) -> bool:
 
 
 def _compares_keys(run: Run) -> bool:
+    if _has_own_data(run):  # each trial may have fallen back to log positions
+        matches = [row.parity for row in run.rows if row.parity.status == "match"]
+        has_keys = any(row.parity.key_count is not None for row in run.rows)
+        return has_keys and all(parity.key_count is not None for parity in matches)
     if any(row.parity.key_count is not None for row in run.rows):
         return True
     # Versions up to 0.4 stored no count.
     manifest = run.manifest
-    is_reached = (
+    return (
         not wording.is_attached(manifest)
         or wording.engine_of(manifest).discovers_followers
         or bool(manifest.attach.get("reached_urls"))
     )
-    return is_reached and not _has_own_data(run)

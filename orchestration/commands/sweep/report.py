@@ -51,6 +51,7 @@ def document(run: Run, summary: Summary) -> Document:
         is_empty=not configurations,
     )
     table = tables.latency_table(run, configurations)
+    totals = None
     blocks: list[Block] = []
     if summary.guarantees:
         heading = f"What k={summary.main_k} guarantees (this run tested no failures)"
@@ -58,7 +59,7 @@ def document(run: Run, summary: Summary) -> Document:
     if manifest.custom and any(
         len(configuration.operations) > 1 for configuration in configurations
     ):
-        blocks.append(replace(table, heading=f"All {plural(noun)} together", caption="", look=""))
+        totals = replace(table, heading=f"All {plural(noun)} together", caption="", look="")
         table = requests.overview(configurations, main, noun)
         if main and any(request.shown_cost_ms for request in main.operations.values()):
             # The headline is about one request, which this chart does not show.
@@ -81,6 +82,7 @@ def document(run: Run, summary: Summary) -> Document:
         results=list(_results(run, summary, main)),
         chart=chart,
         table=table,
+        totals=totals,
         check=parity_line(run),
         warnings=cautions(run, summary, configurations),
         next_command=summary.next_command,

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 
 
 def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
-    """Return the latency at each k, and the throughput if the cluster determined it."""
+    """Return latency and requests at each k, and the throughput if the cluster determined it."""
     decimals, columns = page_decimals(configurations), _key_columns(configurations)
-    for name, rank in {"mean": 0, "p50": 1, "p95": 3, "p99": 2}.items():
+    for name, rank in {"mean": 0, "p50": 1, "p95": 3, "p99": 2, "max": 2}.items():
         values = [configuration.shown_ms.get(name) for configuration in configurations]
         if name == "mean" or any(values):
             texts = [marked(value, decimals) for value in values]
@@ -39,12 +39,14 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         texts = [marked(cost, decimals, sign=True, margin=True) for cost in costs]
         short = [marked(cost, decimals, sign=True) for cost in costs]
         columns.append(Column("added (ms)", texts, short=short, spares_at=3))
+    nouns = plural(wording.request_noun(run.manifest))
+    columns += _count_columns(run, configurations, nouns)
     if any(
         configuration.users or configuration.status == "saturated"
         for configuration in configurations
     ):
         rates = [fixed(configuration.achieved_rate, 0) for configuration in configurations]
-        columns.append(Column(f"{plural(wording.request_noun(run.manifest))}/s", rates, rank=1))
+        columns.append(Column(f"{nouns}/s", rates, rank=1, short_heading="per s"))
     columns += _source_columns(run, [configuration.k for configuration in configurations])
     followers = plural(wording.engine_of(run.manifest).follower_noun)
     caption = (
@@ -52,6 +54,18 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         f"smallest k. {sections.MARGIN}"
     )
     return Table(columns=columns, caption=caption, look="main")
+
+
+def _count_columns(run: Run, configurations: Sequence[Configuration], nouns: str) -> list[Column]:
+    """Return how many requests ended in all trials of each k, and how many of them failed."""
+    ended, failed = [], []
+    for configuration in configurations:
+        failures = sum(configuration.errors.values())
+        was_run = not is_derived(run, configuration.k)
+        ended.append(f"{configuration.samples + failures:,}" if was_run else ABSENT)
+        failed.append(f"{failures:,}" if was_run else ABSENT)
+    has_failures = any(configuration.errors for configuration in configurations)
+    return [Column(nouns, ended, rank=1), Column("failed", failed, rank=0 if has_failures else 1)]
 
 
 def trials_table(run: Run) -> Table:

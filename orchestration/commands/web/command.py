@@ -5,6 +5,7 @@ import secrets
 import socket
 import sys
 import tempfile
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -13,6 +14,7 @@ from pathlib import Path
 import httpx
 
 from orchestration.commands.web.coordinator import OPENED, PageCoordinator
+from orchestration.commands.web.ending import document
 from orchestration.commands.web.page import PageModel
 from orchestration.commands.web.suggestion import Sweep, as_typed, custom_options, sweep_options
 from orchestration.commands.web.target import Target, open_target
@@ -26,7 +28,7 @@ from orchestration.commands.web.workload import (
 )
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
-from orchestration.config.custom_workload import CustomRequest
+from orchestration.config.custom_workload import CustomRequest, CustomWorkload
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.polling import wait_until
@@ -35,12 +37,15 @@ from orchestration.errors import ClusterError, UsageError, bad_value
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
 from orchestration.load.contract.live import Click
+from orchestration.report.document import Judgement
+from orchestration.report.media import print_document
 from orchestration.runner.clusters import for_workload
 from orchestration.system import processes
-from orchestration.system.interrupt import SignalGuard
+from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.network import HOST
 from orchestration.system.terminal import make_console, print_note
 from orchestration.trials.locust import locust_environment
+from orchestration.trials.watch import compare_after
 
 UI_TIMEOUT_S = 60.0  # as for nodes: a busy machine may take half of that
 STEER_TIMEOUT_S = 15.0
@@ -53,12 +58,14 @@ def serve(
     web_port: int | None,
     *,
     quorum: int | None,
+    users: int | None = None,
     may_borrow: bool,
     workload: CustomRequest,
 ) -> int:
-    """Serve until Ctrl-C, then stop everything; always raises an exception.
+    """Serve until Ctrl-C, print the results, and stop everything; always raises an exception.
 
     Args:
+        users: those of a closed loop with which the load begins.
         may_borrow: whether to use the background cluster if it fits the request.
         workload: the user's locustfile, which replaces the built-in writes.
 
@@ -93,19 +100,14 @@ def serve(
         )
         view = controller.poll()
         _check_quorum(quorum, view)
-        ack = target.spec.ack or cluster.info().ack
-        options = sweep_options(target.spec, ack, request.password_file)
-        delay_option = as_typed("--delay", sys.argv[1:])
-        if custom and custom.kind == "locust" and target.keeps_running and not request.attach_url:
-            # The application uses this very cluster, so a sweep must not start a new one.
-            options, delay_option = ["--engine", engine.name, "--attach", cluster.leader_url], []
-        # --attach refuses --init, whose script has already run on that cluster.
-        options += custom_options(custom, None if "--attach" in options else workload.init_file)
-        sweep = Sweep(options, delay_option, view.delays, engine.delay_models[0])
-        model = PageModel(engine, sweep, custom.kind if custom else None)
+        sweep = _suggested_sweep(request, custom, workload.init_file, target, view)
+        model = PageModel(engine, sweep, custom.kind if custom else None, users)
+        check = partial(compare_after, custom, cluster, engine, is_shared=target.keeps_running)
         coordinator = PageCoordinator(
-            controller, model, engine, stack.enter_context(client), folder
+            controller, model, engine, stack.enter_context(client), folder, check
         )
+        # This runs once the load has stopped, and before the cleanup removes its data.
+        stack.push(partial(_print_results, model, partial(controller.compare, check), guard))
         # A cluster of --attach gets no load until the user clicks.
         coordinator.may_start_load = request.attach_url is None
         coordinator.address_of = partial(leader_address, custom, target)
@@ -143,6 +145,38 @@ def serve(
             "Locust exited unexpectedly. The last lines of its log are:\n"
             f"{processes.tail(log_path)}"
         )
+
+
+def _suggested_sweep(
+    request: ClusterRequest,
+    custom: CustomWorkload | None,
+    init_file: Path | None,
+    target: Target,
+    view: View,
+) -> Sweep:
+    cluster, engine = target.cluster, find(target.spec.engine)
+    ack = target.spec.ack or cluster.info().ack
+    options = sweep_options(target.spec, ack, request.password_file)
+    delay_option = as_typed("--delay", sys.argv[1:])
+    has_application = custom and custom.kind == "locust" and not custom.loads_leader
+    if has_application and target.keeps_running and not request.attach_url:
+        # The application uses this very cluster, so a sweep must not start a new one.
+        options, delay_option = ["--engine", engine.name, "--attach", cluster.leader_url], []
+    # --attach refuses --init, whose script has already run on that cluster.
+    options += custom_options(custom, None if "--attach" in options else init_file)
+    return Sweep(options, delay_option, view.delays, engine.delay_models[0])
+
+
+def _print_results(
+    model: PageModel,
+    compare: Callable[[], Judgement],
+    guard: SignalGuard,
+    ending: type[BaseException] | None,
+    *_: object,
+) -> None:
+    if ending is Interrupted:
+        with guard.held_once():
+            print_document(make_console(), document(model, compare()))
 
 
 def _check_quorum(k: int | None, view: View) -> None:

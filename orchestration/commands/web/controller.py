@@ -4,11 +4,12 @@ What the page offers follows from the cluster's capabilities.
 """
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from orchestration.analysis.links import Link, leaders_zone, range_of, same_links
+from orchestration.commands.web import parity
 from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.waits import RecentWaits
 from orchestration.commands.web.wording import failover_refusal, promotion_refusal
@@ -35,9 +36,11 @@ from orchestration.engines.interface.capabilities import (
 from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.status import ClusterStatus, NodeState, NodeStatus, Promotion
 from orchestration.errors import ClusterError
 from orchestration.load.contract.live import Click
+from orchestration.report.document import Judgement
 from orchestration.system.terminal import print_note
 
 DELAYS_MS = ((0, 0), (1, 3), (0, 100), (80, 100))
@@ -182,6 +185,15 @@ class Controller:
                 self._faulted.add(click.value)
                 self._apply(action, click.value)
         return None
+
+    def compare(self, check: Callable[[], Parity]) -> Judgement:
+        """Run a replica check if all nodes are up, and return its line. The load must be off."""
+        view = self.poll()
+        if obstacle := parity.why_unchecked(view, self._engine):
+            return obstacle
+        with self._lock:
+            names = {node.url: node.name for node in self._status.nodes}
+            return parity.describe(check(), view, self._engine, names)
 
     def adopt_quorum(self, k: int) -> None:
         """Have the cleanup undo a k from Locust's form, like that of a click."""

@@ -13,10 +13,12 @@ import msgspec
 from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.page import PageModel
 from orchestration.engines.interface.engine import OWN_RULE, Engine
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
-from orchestration.load.contract.live import Click, Second, Steering
+from orchestration.load.contract.live import Click, Offered, Second, Steering
 from orchestration.report.media import render_template
 from orchestration.system.files import replace_file
 from orchestration.text import plural
@@ -25,6 +27,8 @@ POLL_S = 0.5
 MOST_WAITING_CLICKS = 8
 # The page sends it when it is opened.
 OPENED = Click("opened")
+COMPARE = Click("compare")
+STOP_TIMEOUT_S = 10.0
 
 
 class PageCoordinator:
@@ -41,7 +45,9 @@ class PageCoordinator:
         engine: Engine,
         locust: httpx.Client,
         folder: Path,
+        check_replicas: Callable[[], Parity],
     ) -> None:
+        self._check_replicas = check_replicas
         self._controller, self._model, self._engine = controller, model, engine
         self._locust, self._folder = locust, folder
         self.clicks: Queue[Click] = Queue(MOST_WAITING_CLICKS)
@@ -55,6 +61,7 @@ class PageCoordinator:
         self._start_s = time.monotonic()
         self._problem = self._ignored = ""
         self._current_click: Click | None = None
+        self._has_unchecked_writes = False
         page = render_template(
             "cluster",
             name=engine.title,
@@ -88,6 +95,7 @@ class PageCoordinator:
                         self._ignored = ""
                 elif isinstance(message, Second):
                     self.may_start_load = False
+                    self._has_unchecked_writes |= self._model.offered.is_on
                     if self._current_click:
                         self._model.mark_changing(at_s)
                     self._model.add(message, at_s)
@@ -99,13 +107,15 @@ class PageCoordinator:
         try:
             if self._model.view.load_url not in {"", self._target}:
                 self._steer()
-            click = self.clicks.get(timeout=POLL_S)
+            # Locust's own button also stops the load.
+            is_due = self._has_unchecked_writes and not self._model.offered.is_on
+            click = COMPARE if is_due and self.clicks.empty() else self.clicks.get(timeout=POLL_S)
             if click != OPENED:
                 with self._updating_state():
                     self._problem, self._current_click = "", click
                 self._carry_out(click)
             elif self.may_start_load:
-                self._steer(float(self._model.gentle_load))
+                self._steer(self._model.first_load)
         except Empty:
             return
         except QuorumeterError as problem:
@@ -117,6 +127,9 @@ class PageCoordinator:
             self._current_click = None
 
     def _carry_out(self, click: Click) -> None:
+        if click == COMPARE:
+            self._compare()
+            return
         view = self._model.view
         named = [card.name for card in view.cards if click.action in card.actions]
         if click.value not in self._model.choices.get(click.action, named):
@@ -127,7 +140,7 @@ class PageCoordinator:
                 "after a failover."
             )
         if click.action == "load":
-            self._steer(float(click.value))
+            self._steer(self._model.load_of(click.value))
             return
         if failover := self._controller.act(click):
             with self._updating_state() as at_s:
@@ -135,15 +148,31 @@ class PageCoordinator:
         if click.action == "k" and self._engine.quorum_is_of == "client":
             self._steer(k=int(click.value))
 
-    def _steer(self, load: float | None = None, k: int | None = None) -> None:
-        """Send the load, which is a rate or a number of users, to the current leader."""
+    def _compare(self) -> None:
+        """Compare the replicas. They differ while writes are on their way, so the load pauses."""
+        offered = self._model.offered
+        if offered.is_on:
+            self._steer(Offered())
+            wait_until(
+                lambda: not self._model.offered.is_on, "the load is still on", STOP_TIMEOUT_S
+            )
+        self._has_unchecked_writes = False
+        line = self._controller.compare(self._check_replicas)
+        if self._model.offered.is_on:  # someone has started it in Locust's form
+            return
+        with self._updating_state() as at_s:
+            self._model.add_parity(line, at_s)
+        if offered.is_on:
+            self._steer(offered)
+
+    def _steer(self, load: Offered | None = None, k: int | None = None) -> None:
+        """Send the load to the current leader; None leaves its rate or its users as they are."""
         self._target = self._model.view.load_url or self._target
         if k is None and self._engine.quorum_is_of == "client":
             k = self._model.view.k
         self.may_start_load &= load is None
-        steering = Steering(self.address_of(self._target), load, k)
-        if self._model.counts_users:
-            steering = Steering(self._target, users=None if load is None else int(load))
+        rate_per_s, users = (None, None) if load is None else (load.rate_per_s, load.users)
+        steering = Steering(self.address_of(self._target), rate_per_s, k, users)
         self._locust.post(live.STEER_PATH, content=msgspec.json.encode(steering)).raise_for_status()
 
     def _poll(self) -> None:

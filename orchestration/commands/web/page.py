@@ -19,6 +19,8 @@ from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.live import Named, Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
 from orchestration.load.contract.results import OTHER_REQUESTS
+from orchestration.report.document import Judgement
+from orchestration.report.markup import plain
 from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, ms
 
 GENTLE_RATE = "50"
@@ -137,9 +139,12 @@ class PageModel:
 
     Args:
         kind: that of the user's locustfile; None for the built-in writes.
+        users: those of a closed loop with which the load begins; None for a gentle load.
     """
 
-    def __init__(self, engine: Engine, sweep: Sweep, kind: CustomKind | None = None) -> None:
+    def __init__(
+        self, engine: Engine, sweep: Sweep, kind: CustomKind | None = None, users: int | None = None
+    ) -> None:
         self._engine, self._sweep, self.kind = engine, sweep, kind
         self._names: set[str] = set()
         self.view, self.offered = View(), Offered()
@@ -150,14 +155,14 @@ class PageModel:
         self._seconds: deque[list[float | None]] = deque(maxlen=SHOWN_S)
         self._marks: deque[tuple[float, str, Rank]] = deque(maxlen=MOST_MARKS)
         self._rows: dict[Configuration, Row] = {}
-        self._measured = (
-            Offered(users=int(GENTLE_USERS)) if self.counts_users else Offered(float(GENTLE_RATE))
-        )
+        gentle_load = self.load_of(GENTLE_USERS if self.counts_users else GENTLE_RATE)
+        self.first_load = self._measured = Offered(users=users) if users else gentle_load
         self._slow_seconds = 0
         self._ledger: Ledger[Configuration] = Ledger()
         self._failovers: list[tuple[float, wording.Tone, str]] = []
         self._loss_marks: list[tuple[float, str, int]] = []
         self._losses: list[Loss] = []
+        self._parity = {"tone": "soft", "text": "The replicas have not been compared yet."}
 
     @property
     def choices(self) -> dict[str, list[str]]:
@@ -168,9 +173,8 @@ class PageModel:
         """Whether the load is a number of Locust users, and not a rate."""
         return self.kind == "locust"
 
-    @property
-    def gentle_load(self) -> str:
-        return GENTLE_USERS if self.counts_users else GENTLE_RATE
+    def load_of(self, choice: str) -> Offered:
+        return Offered(users=int(choice)) if self.counts_users else Offered(float(choice))
 
     @property
     def _configuration(self) -> Configuration:
@@ -292,11 +296,15 @@ class PageModel:
             name = wording.name_of(failover.leader, self._engine)
             self._loss_marks.append((round(at_s, 1), f"{name} promoted, {effect}", lost))
 
+    def add_parity(self, line: Judgement, at_s: float) -> None:
+        tone = {"good": "good", "bad": "bad"}.get(line.tone, "")
+        self._parity = {"tone": tone, "text": f"At {fixed(at_s, 0)} s, {plain(line.text)}"}
+
     def state(self, at_s: float) -> dict[str, Any]:
         """Return everything that ``cluster.js`` draws."""
         view, offered = self.view, self.offered
         headline, notes = wording.status_of(view, self._engine)
-        if not (offered.rate_per_s or offered.users):
+        if not offered.is_on:
             control = "a number of users" if self.counts_users else "a rate"
             advice = f"Choose {control} to send {'requests' if self.kind else 'writes'}."
             notes["Load"] = f"The load is off. {offered.problem or advice}"
@@ -313,6 +321,7 @@ class PageModel:
         return {
             "headline": headline,
             "notes": notes,
+            "parity": self._parity,
             "choices": self.choices,
             "chosen": {"k": str(view.k), "delays": view.delays, "load": load},
             "failovers": [
@@ -325,7 +334,7 @@ class PageModel:
             "seconds": [*self._seconds],
             "marks": self._marks_since(from_s),
             "losses": [[loss.from_s, loss.to_s] for loss in self._losses],
-            **self._results(),
+            **self.results(),
             **suggestion._asdict(),
         }
 
@@ -365,7 +374,7 @@ class PageModel:
             marks.append((from_s, f"earlier: {effect}", Rank.LOSS))
         return sorted(marks, key=lambda mark: mark[0])
 
-    def _results(self) -> dict[str, Any]:
+    def results(self) -> dict[str, Any]:
         """Return the table, newest row first, and the conditions that all its rows share."""
         shared = _shared(_delays_text(key.delays) for key in self._rows)
         shared += _shared(key.load for key in self._rows)
@@ -391,7 +400,7 @@ def _cells(name: str, row: Row, decimals: Iterable[int]) -> dict[str, Any]:
         "refused": row.refused,
         "failed": row.errors.total(),
     }
-    return {
+    cells = {
         "name": name,
         "has_loss": row.has_loss,
         "lost": row.lost_text,
@@ -400,6 +409,9 @@ def _cells(name: str, row: Row, decimals: Iterable[int]) -> dict[str, Any]:
         "max": longest,
         "error": next((code for code, _ in row.errors.most_common(1)), ""),
     } | {column: f"{total:,}" if row.seconds else ABSENT for column, total in counts.items()}
+    if (row.lost or 0) > row.acknowledged.total:  # also in the seconds that the row omits
+        cells["acknowledged"] = row.lost_text
+    return cells
 
 
 def _shared(texts: Iterable[str]) -> list[str]:

@@ -5,14 +5,14 @@ from pathlib import Path
 
 from orchestration.commands.web.target import Target
 from orchestration.config.cluster import ClusterRequest
-from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
+from orchestration.config.custom_workload import CustomRequest, CustomWorkload
 from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import RunsScripts
 from orchestration.engines.interface.registry import find
 from orchestration.errors import UsageError
-from orchestration.load.contract.locustfile import PROGRAM
-from orchestration.runner.custom import read_locustfile
+from orchestration.load.contract.locustfile import PROGRAM, URL_VARIABLE
+from orchestration.runner.custom import read_locustfile, require_new_cluster
 from orchestration.trials.locust import SECRET_VARIABLE, locustfile_path
 
 
@@ -23,7 +23,7 @@ def read_workload(options: CustomRequest, request: ClusterRequest) -> CustomWork
         return None
     if options.init_file is not None and request.attach_url is not None:
         raise UsageError("--init cannot be used with --attach. Run the file yourself.")
-    custom = read_locustfile(options.locustfile, options, request)
+    custom = read_locustfile(options.locustfile, options, request, may_load_leader=True)
     custom.check_quorum_applies(request.selected_engine)
     return custom
 
@@ -37,12 +37,13 @@ def prepare(custom: CustomWorkload, init_file: Path | None, target: Target) -> N
             f"The SqlUser in {custom.name} requires a SQL database, which {engine.display_name} "
             "is not. Choose one with --engine."
         )
-    if not (target.keeps_running or custom.finds_new_cluster()):
+    if custom.loads_leader and not engine.serves_http_users:
         raise UsageError(
-            f"The application behind {custom.name} does not use the new cluster, so k would have "
-            "no effect. Pass --attach with the URL of its database, or start a cluster for it "
-            "with `quorumeter up`."
+            f"{custom.name} does not say where to send its requests, and the background cluster is "
+            f"one of {engine.display_name}. Pass the address of your application with --host."
         )
+    if not target.keeps_running:
+        require_new_cluster(custom, engine)
     if init_file is not None:
         if not isinstance(target.cluster, RunsScripts):
             raise UsageError("This cluster cannot run SQL scripts. Omit --init.")
@@ -62,7 +63,7 @@ def locust_command(
     driver = find(target.spec.engine).driver
     options = [f"--web-host={web_host}", f"--web-port={port}", f"--engine={driver}"]
     host = leader_address(custom, target, target.cluster.leader_url)
-    if custom is not None and custom.kind == "locust":
+    if custom is not None and custom.kind == "locust" and not custom.loads_leader:
         host = custom.host
     options += [f"--host={host}"] if host else []
     if isinstance(target.cluster, AttachedCluster) and target.cluster.key_prefix:

@@ -19,9 +19,9 @@ class Steering(msgspec.Struct, frozen=True):
     """The load from now on.
 
     Attributes:
-        rate_per_s: 0 stops the load; None leaves it as it is.
+        rate_per_s, users: the load of an open or of a closed loop. If both are 0, it stops. If
+            both are None, it stays as it is.
         write_quorum: for engines whose clients send k.
-        users: for ordinary Locust users, in place of the rate.
     """
 
     leader_url: str
@@ -68,6 +68,10 @@ class Offered(msgspec.Struct, frozen=True, tag=True):
     users: int = 0  # of a closed loop
     write_quorum: int | None = None
     problem: str = ""  # why the load has stopped by itself
+
+    @property
+    def is_on(self) -> bool:
+        return bool(self.rate_per_s or self.users)
 
 
 Message = Click | Second | Offered

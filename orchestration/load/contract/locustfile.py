@@ -10,6 +10,10 @@ PROGRAM = (sys.executable, "-m", "orchestration.load.launcher")
 
 # With this variable the program only loads the file, and writes an `Inspection` to the given path.
 INSPECTION_VARIABLE = "QUORUMETER_INSPECTION"
+URL_VARIABLE = "QUORUMETER_DATABASE_URL"
+"""The environment variable in which a locustfile finds the URL of the cluster's leader."""
+EXIT_CODE_FILE = "locust_exit_code.txt"
+"""In the folder of the results: the exit code that the locustfile set, unless that was 0."""
 
 Kind = Literal["locust", "key-value", "sql"]
 

@@ -190,8 +190,9 @@ def _host_of_users(environment: Environment) -> str | None:
 
 
 def _let_users_select_closed_loop(options: Namespace) -> None:
-    """At a fixed rate, --users would change nothing."""
-    if options.num_users and not getattr(options, "is_rate_chosen", True):
+    """A fixed rate needs one user per load process, and any more would change nothing."""
+    processes = options.expect_workers or 1  # --processes also sets it
+    if (options.num_users or 0) > processes and not getattr(options, "is_rate_chosen", True):
         options.rate = 0.0
         logger.info(
             "--users selects a closed loop, in which each user waits for each response. For a "
@@ -392,6 +393,9 @@ def _steer(environment: Environment, steering: Steering) -> None:
     # A k that is left from the form would undo later clicks.
     options.write_quorum = "" if steering.write_quorum is None else str(steering.write_quorum)
     is_wanted = state.run is not None if rate_per_s is None else rate_per_s > 0
+    if steering.users:
+        runner.stop()
+        options.rate, options.num_users, is_wanted = 0.0, steering.users, True
     if run := state.run:
         run.lead(url)
         run.change_rate(options.rate)

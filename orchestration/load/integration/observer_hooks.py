@@ -15,6 +15,7 @@ from locust.contrib.fasthttp import FastHttpSession
 from locust.exception import InterruptTaskSet, RescheduleTask
 
 from orchestration.load.contract.live import Offered, Steering
+from orchestration.load.contract.locustfile import EXIT_CODE_FILE, URL_VARIABLE
 from orchestration.load.contract.request_log import ORIGIN_VARIABLE, TASK_EXCEPTIONS
 from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordinator
@@ -50,6 +51,7 @@ class ObserverHooks:
         self._logger: RequestLogger | None = None
         self._is_running = self._has_succeeded = False
         self._last_failure = self._problem = ""
+        self._leader_url = os.environ.get(URL_VARIABLE, "")
 
     def install(self, events: Events) -> None:
         for session in (HttpSession, FastHttpSession):
@@ -213,17 +215,30 @@ class ObserverHooks:
     def _on_quitting(self, **_: object) -> None:
         self._coordinator.collect()
         # Many files set an exit code if Locust's statistics miss a goal. That is no failed trial.
+        own_code, folder = self._environment.process_exit_code, self._settings.get("results_dir")
+        if own_code and folder and not self._coordinator.exit_code:
+            Path(folder, EXIT_CODE_FILE).write_text(f"{own_code}\n", encoding="ascii")
         self._environment.process_exit_code = self._coordinator.exit_code
 
     def _steer(self, steering: Steering) -> None:
-        runner = self._environment.runner
-        if steering.users:
-            runner.start(steering.users, spawn_rate=max(steering.users, runner.user_count))
-        elif steering.users == 0:
+        environment = self._environment
+        runner = environment.runner
+        users = self._running_users if steering.users is None else steering.users
+        hosts = {environment.host or user.host for user in environment.user_classes}
+        if hosts == {self._leader_url} != {steering.leader_url}:
+            # These users load the leader itself, and take their host when they start.
+            environment.host = self._leader_url = steering.leader_url
             runner.stop()
+        if not users:
+            runner.stop()
+        elif users != self._running_users:
+            runner.start(users, spawn_rate=max(users, runner.user_count))
         self._send_offered()
+
+    @property
+    def _running_users(self) -> int:
+        return int(self._environment.runner.target_user_count) if self._is_running else 0
 
     def _send_offered(self) -> None:
         if cluster_page.IS_WANTED:
-            users = self._environment.runner.target_user_count if self._is_running else 0
-            cluster_page.send(Offered(users=users, problem=self._problem))
+            cluster_page.send(Offered(users=self._running_users, problem=self._problem))

@@ -8,8 +8,8 @@ const SETTINGS = { k: 'Write quorum k', delays: 'Link delay',
 const ACTIONS = { freeze: 'Freeze', thaw: 'Resume', kill: 'Kill', start: 'Start',
   isolate: 'Partition', reconnect: 'Reconnect', lead: 'Promote', force: 'Force promotion',
   replace: 'Fail over', override: 'Force failover' };
-const COLUMNS = WORKLOAD ? ['p50', 'lost', 'p99', 'max', 'acknowledged', 'failed', 'error'] :
-  ['p50', 'lost', 'p99', 'max', 'acknowledged', 'unknown', 'refused'];
+const COLUMNS = WORKLOAD ? ['lost', 'p50', 'p99', 'max', 'acknowledged', 'failed', 'error'] :
+  ['lost', 'p50', 'p99', 'max', 'acknowledged', 'unknown', 'refused'];
 const blank = document.documentElement.cloneNode(true), peers = [];
 const [drawTimes, drawOutcomes] = [$('#times'), $('#outcomes')].map(
   host => plot(host, { heading: host.textContent, x_label: 'seconds', labelRows: 4 },
@@ -51,6 +51,7 @@ function control(text, action, value, attributes) {
 
 function pendingText({ action, value }) {
   if (action in SETTINGS) return `${SETTINGS[action]}: ${inWords(action, value)}`;
+  if (action === 'compare') return 'comparing the replicas';
   return `${ACTIONS[action]} (${state.cards.find(each => each.name === value)?.title})`;
 }
 
@@ -114,6 +115,7 @@ function show(mode) {
   patch($('h1'), state.headline);
   patch($('#notes'), ...Object.entries(state.notes).map(
     ([label, text]) => html('p', {}, html('b', {}, `${label}: `), text)));
+  patch($('#parity'), html('span', { class: state.parity.tone }, state.parity.text));
   patch($('#failovers'), ...state.failovers.map(({ tone, text }) => html('p', { class: tone }, text)));
   const pending = state.pending.map(pendingText).join(', then ');
   patch($('#pending'), mayAct && pending ? `In progress: ${pending}` : '');

@@ -117,7 +117,7 @@ def test_short_help_shows_all_usual_options(command, output):
     ("command", "terms"),
     [
         ("sweep", ["-f,", "-H,", "-u,", "-t,", "--k", "--attach", "sweep -f locustfile.py"]),
-        ("web", ["-f,", "-H,", "--k", "--attach", "--web-port", "web -f locustfile.py"]),
+        ("web", ["-f,", "-H,", "-u,", "--k", "--attach", "--web-port", "web -f locustfile.py"]),
         ("node", ACTIONS),
         ("", COMMANDS),
     ],

@@ -213,6 +213,7 @@ def test_other_databases_have_no_default_host(arguments, tmp_path):
 def test_rate_counts_as_chosen_wherever_it_is_set(tmp_path):
     """Even if it equals the default."""
     assert settings_of(tmp_path, "-u", "5")[1] == "0.0"
+    assert settings_of(tmp_path, "-u", "1")[1] == "100.0"  # the one user that a rate needs
     assert settings_of(tmp_path, "-u", "5", body="option_defaults = {'rate': '100'}")[1] == "100.0"
     (tmp_path / "locust.conf").write_text("rate = 100\n")
     assert settings_of(tmp_path, "-u", "5")[1] == "100.0"

@@ -15,7 +15,6 @@ from orchestration.commands.sweep.command import open_run
 from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.commands.web import workload as web_workload
 from orchestration.config.custom_workload import (
-    URL_VARIABLE,
     CustomWorkload,
     parse_arguments,
     parse_host,
@@ -27,7 +26,7 @@ from orchestration.config.target import refuse_passwords
 from orchestration.engines.interface.replica_check import compare_positions
 from orchestration.engines.interface.status import FollowerPosition, Positions, Written
 from orchestration.errors import UsageError
-from orchestration.load.contract.locustfile import Locustfile, UserClass
+from orchestration.load.contract.locustfile import URL_VARIABLE, Locustfile, UserClass
 from orchestration.load.contract.results import OperationResult
 from orchestration.runner import benchmark, custom
 from orchestration.runner.measurement import Measurement
@@ -48,7 +47,7 @@ DATABASE = "postgresql://app@127.0.0.1:1/shop"
 
 
 @pytest.fixture
-def resolve(tmp_path, monkeypatch):
+def resolve(tmp_path, monkeypatch, as_if_installed):  # noqa: ARG001 - fixtures cannot be marked
     """Resolves options. A locustfile is not imported: its name says which kind of users it has."""
     monkeypatch.chdir(tmp_path)
     for name in ("locust.py", "hostless.py", "kv.py", "sql.py", "schema.sql"):
@@ -90,8 +89,9 @@ def resolve(tmp_path, monkeypatch):
         ("locust.py", {"engine": "valkey"}, "each client chooses k"),
         ("locust.py", {"thresholds": ("p99 of write < 1s",)}, "in quotes"),
         ("http://127.0.0.1:1/a.py", {}, "cannot be a URL"),
-        ("hostless.py", {}, "Pass the address of your application with --host"),
-        ("shop.py", {"host": APPLICATION}, "k would have no effect. Pass --attach"),
+        ("hostless.py", {"engine": "postgres"}, "Pass the address of your application with --host"),
+        ("shop.py", {"host": APPLICATION}, f"k would have no effect.* add --attach {APPLICATION}"),
+        ("shop.py", {"host": APPLICATION, "engine": "postgres"}, "no effect. For an application"),
         (None, {"host": APPLICATION}, "--host applies only to --locustfile.*--attach"),
         (None, {"init_file": Path("schema.sql")}, "--init applies only to"),
         (None, {"thresholds": ('p99 of "pay" < 1s',)}, "only your own workload"),
@@ -133,7 +133,6 @@ def test_manifest_stores_the_workload_with_its_digests(resolve, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["sql.py", "schema.sql"])
-@pytest.mark.usefixtures("as_if_installed")
 def test_run_is_resumed_only_with_unchanged_files(resolve, tmp_path, name):
     scenario = resolve("sql.py", engine="postgres", init_file=Path("schema.sql"))
     run = new_run(tmp_path / "out", scenario)
@@ -298,7 +297,7 @@ class ApplicationDatabase(FakeCluster):
 
 
 def measure(resolve, tmp_path, result, cluster=None):
-    scenario = resolve("locust.py", followers=1, trials=1)
+    scenario = resolve("locust.py", engine="postgres", followers=1, trials=1)
     run = new_run(tmp_path / "out", scenario)
     outcome = Measurement(
         scenario,

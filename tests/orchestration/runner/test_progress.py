@@ -57,7 +57,7 @@ def test_lines_have_one_for_each_trial():
     tell(Progress(out))
     assert text.getvalue().splitlines() == [
         "[starting]",
-        "[1/1] block 1 k=3  99.8/s  p50 50.0 ms  p99 99.0 ms  1 error",
+        "[1/1] k=3, trial 1  99.8/s  p50 50.0 ms  p99 99.0 ms  1 error",
     ]
 
 
@@ -78,7 +78,7 @@ def test_a_long_line_breaks_between_words_on_a_terminal_alone(*, is_terminal):
     Progress(out).trial_ended(CELL, structs.replace(ROW, status="machine-bound", reason=reason))
     lines = text.getvalue().splitlines()
     assert (len(lines) > 1) is is_terminal
-    assert " ".join(" ".join(lines).split()).endswith(f"machine-bound: {reason}")
+    assert " ".join(" ".join(lines).split()).endswith(f"distorted: {reason}")
 
 
 def test_a_trial_that_does_not_count_says_so():
@@ -88,9 +88,9 @@ def test_a_trial_that_does_not_count_says_so():
     progress.trial_set_aside(replace(CELL, attempt=BURN_IN), ROW)
     progress.trial_set_aside(CELL, structs.replace(ROW, status="generator-bound", reason="late"))
     burn_in, again = text.getvalue().splitlines()
-    assert burn_in.startswith("[not counted] burn-in k=3  99.8/s")
-    assert again.startswith("[will be repeated] block 1 k=3")
-    assert again.endswith("generator-bound: late")
+    assert burn_in.startswith("[not counted] k=3, warm-up trial  99.8/s")
+    assert again.startswith("[will be repeated] k=3, trial 1")
+    assert again.endswith("distorted: late")
 
 
 def test_a_terminal_sees_the_running_trial_and_the_replicas():
@@ -102,7 +102,7 @@ def test_a_terminal_sees_the_running_trial_and_the_replicas():
         progress.row(SECOND)
         out.print(progress._render())
     shown = text.getvalue()
-    for words in ("block 1, k=3", "1/2", "p50 50.0 ms", "1 error"):
+    for words in ("k=3, trial 1", "1/2", "p50 50.0 ms", "1 error"):
         assert words in shown
     assert "log position 9, replication lag: follower1 2, follower2 disconnected" in shown
 

@@ -5,6 +5,8 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from orchestration.system import terminal
 
@@ -43,3 +45,29 @@ def test_json_with_control_characters_stays_json(capsys):
     printed = capsys.readouterr().out
     assert json.loads(printed) == value
     assert printed.isprintable()
+
+
+def screen(width, *, is_terminal=True):
+    return SimpleNamespace(width=width, file=SimpleNamespace(isatty=lambda: is_terminal))
+
+
+@given(st.lists(st.text("ab:/.-", min_size=1, max_size=30), min_size=1), st.integers(20, 80))
+def test_sentences_break_only_between_words_and_only_on_a_terminal(words, width):
+    sentence = f"{' '.join(words)}."
+    lines = terminal.wrapped(sentence, screen(width)).splitlines()
+    assert " ".join(lines) == sentence
+    assert all(len(line) <= width or " " not in line for line in lines)
+    assert terminal.wrapped(sentence, screen(width, is_terminal=False)) == sentence
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Stop it with `{command}`, and try again.",
+        "To undo that, run:\n  {command} .",
+        "Restrict it with: {command}",
+    ],
+)
+def test_no_line_break_gets_into_a_command(text):
+    command = "quorumeter sweep --label 'two  spaces' --k 0,3"
+    assert command in terminal.wrapped(text.format(command=command), screen(20))

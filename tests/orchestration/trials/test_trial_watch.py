@@ -2,9 +2,14 @@
 
 from dataclasses import replace
 
-from orchestration.engines.interface.status import Quorum, Written
+import pytest
+
+from orchestration.config.custom_workload import CustomWorkload
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.trials.row import empty_result
-from orchestration.trials.watch import TrialWatch
+from orchestration.trials.watch import TrialWatch, compare_after
 from tests.orchestration.commands.sweep.faked import FakeCluster
 
 
@@ -58,3 +63,36 @@ def test_writes_of_an_overloaded_trial_may_count_in_the_next_one_and_no_later():
         observed = watch.observations(replace(empty_result(), recorded=sent - 3, unfinished=3))
         counts.append((observed.stored, observed.late))
     assert counts == [(80, 0), (115, 20), (100, 0)]
+
+
+class DifferingCluster(FakeCluster):
+    """Its follower keeps up with the log, but seems to have other data."""
+
+    position, is_written_to = 7, False
+
+    def positions(self):
+        return Positions(self.position, (FollowerPosition("follower", self.position),))
+
+    def compare(self, *_):
+        self.position += self.is_written_to
+        return Parity("mismatch", key_count=3)
+
+
+@pytest.mark.parametrize(
+    ("engine", "is_shared", "is_written_to", "expected"),
+    [
+        ("kv", False, False, ("mismatch", 3)),
+        ("kv", False, True, ("mismatch", 3)),
+        ("kv", True, False, ("mismatch", 3)),
+        ("kv", True, True, ("match", None)),
+        ("postgres", False, False, ("match", None)),
+    ],
+)
+def test_keys_of_plain_users_are_compared_on_the_store_unless_another_client_writes(
+    engine, is_shared, is_written_to, expected
+):
+    cluster = DifferingCluster()
+    cluster.is_written_to = is_written_to
+    custom = CustomWorkload(kind="locust", path="locustfile.py")
+    parity = compare_after(custom, cluster, find(engine), is_shared=is_shared)
+    assert (parity.status, parity.key_count) == expected

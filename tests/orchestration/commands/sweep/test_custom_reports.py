@@ -104,7 +104,7 @@ def test_a_percentile_with_too_few_samples_is_not_shown(tmp_path):
     assert checkout.too_few_for == ("p95", "p99")
     assert checkout.response_ms.p99 is None
     assert checkout.cost_ms.p99 is None
-    assert [*checkout.shown_ms] == ["mean", "p50"]
+    assert [*checkout.shown_ms] == ["mean", "p50", "max"]
 
 
 def test_a_name_that_one_trial_lacks_has_no_added_latency(tmp_path):
@@ -125,7 +125,10 @@ def test_conflicts_and_names_without_a_success_are_counted_separately(tmp_path):
     text = media.text(document)
     assert "| 12 deadlock, 6 serialization, 6 timeout |" in text
     assert "| 0 | 3 KeyError at shop.py:12 |" in text
-    assert "6 deadlock" in media.printed(document, 500)
+    printed = media.printed(document, 500)
+    assert '"pay" failed at k=1, 2 (18 deadlock, 9 serialization, 9 timeout)' in printed
+    assert '"(task exceptions)" failed at k=1, 2 (9 KeyError at shop.py:12)' in printed
+    assert "catch_response" not in printed
 
 
 def test_the_headline_of_a_closed_loop_is_the_loss_of_throughput(tmp_path):

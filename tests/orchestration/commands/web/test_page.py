@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
+from orchestration.commands.web import parity
 from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, PageModel, Rank, predicted_ms
 from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
@@ -18,6 +19,7 @@ from orchestration.commands.web.wording import status_of
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links, with_leader_zone
 from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.interface.status import NodeState, Quorum
 from orchestration.engines.kv import KV
 from orchestration.load.contract.live import Click, Offered, Second
@@ -360,3 +362,40 @@ def test_background_cluster_is_used_unless_an_option_differs(running, options, d
 def test_suggested_sweep_describes_the_same_cluster(options, expected):
     spec = ClusterRequest(**options).to_spec()
     assert sweep_options(spec, spec.ack, None) == expected.split()
+
+
+def test_no_row_shows_more_lost_than_acknowledged_writes():
+    board = PageModel(KV, Sweep())
+    play(board, view(0, "Cuuu"), view(0, "Cuuu", committed=407))
+    for at_s in (4, 5):
+        board.add(second(1), at_s)
+    board.add_failover(forced(kept=0), 5)
+    (row,) = board.state(5)["rows"]
+    assert (row["lost"], row["acknowledged"]) == ("≥ 407", "≥ 407")
+
+
+@pytest.mark.parametrize(
+    ("statuses", "key_count", "tone", "text"),
+    [
+        (["match"] * 3, 9, "good", "all 3 followers matched the leader (9 keys)."),
+        (["match"] * 3, None, "good", "log position (no data was compared)."),
+        (["match"], 9, "doubtful", "1 of 3 followers matched the leader (9 keys)."),
+        ([], None, "doubtful", "not checked, because no follower could be read."),
+        (["match", "error", "error"], 9, "doubtful", "n2 and n3 could not be compared with"),
+        (["mismatch", "error", "match"], 9, "bad", "n1 differed from the leader (why); n2 could"),
+    ],
+)
+def test_parity_line_claims_only_what_was_compared(statuses, key_count, tone, text):
+    checks = [
+        ReplicaParity(f"url{n}", status, detail="why") for n, status in enumerate(statuses, 1)
+    ]
+    names = {f"url{n}": f"n{n}" for n in range(4)}
+    line = parity.describe(Parity.of(checks, key_count), view(1), KV, names)
+    assert line.tone == tone
+    assert text in line.text
+
+
+def test_replicas_are_not_compared_while_a_node_is_down():
+    assert parity.why_unchecked(view(1), KV) is None
+    assert parity.why_unchecked(view(1, "Uufu"), KV).text == "not checked, because n2 is frozen."
+    assert "there is no leader" in parity.why_unchecked(view(1, "kuuu"), KV).text
