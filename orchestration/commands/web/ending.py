@@ -7,7 +7,7 @@ from orchestration.text import ABSENT
 
 
 def document(model: PageModel, parity: Judgement) -> Document:
-    results = model.results()
+    results, parity = model.results(), model.with_earlier_mismatch(parity)
     # A terminal is read from the top, so the newest row is last.
     rows = [part for row in reversed(results["rows"]) for part in (row, *row["requests"])]
     if not rows:

@@ -163,6 +163,7 @@ class PageModel:
         self._loss_marks: list[tuple[float, str, int]] = []
         self._losses: list[Loss] = []
         self._parity = {"tone": "soft", "text": "The replicas have not been compared yet."}
+        self._mismatch = ""
 
     @property
     def choices(self) -> dict[str, list[str]]:
@@ -297,8 +298,18 @@ class PageModel:
             self._loss_marks.append((round(at_s, 1), f"{name} promoted, {effect}", lost))
 
     def add_parity(self, line: Judgement, at_s: float) -> None:
-        tone = {"good": "good", "bad": "bad"}.get(line.tone, "")
-        self._parity = {"tone": tone, "text": f"At {fixed(at_s, 0)} s, {plain(line.text)}"}
+        line = line._replace(text=f"At {fixed(at_s, 0)} s, {line.text}")
+        shown = self.with_earlier_mismatch(line)
+        if line.tone == "bad":
+            self._mismatch = line.text
+        tone = {"good": "good", "bad": "bad"}.get(shown.tone, "")
+        self._parity = {"tone": tone, "text": plain(shown.text)}
+
+    def with_earlier_mismatch(self, line: Judgement) -> Judgement:
+        """A later match withdraws no mismatch, because the load may have overwritten its keys."""
+        if line.tone == "bad" or not self._mismatch:
+            return line
+        return line._replace(text=f"{line.text} {self._mismatch}", tone="bad")
 
     def state(self, at_s: float) -> dict[str, Any]:
         """Return everything that ``cluster.js`` draws."""

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from orchestration.analysis.links import same_links
 from orchestration.commands.web import parity
 from orchestration.commands.web.controller import Controller
+from orchestration.commands.web.ending import document
 from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, PageModel, Rank, predicted_ms
 from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
 from orchestration.commands.web.view import Card, Failover, View
@@ -399,3 +400,12 @@ def test_replicas_are_not_compared_while_a_node_is_down():
     assert parity.why_unchecked(view(1), KV) is None
     assert parity.why_unchecked(view(1, "Uufu"), KV).text == "not checked, because n2 is frozen."
     assert "there is no leader" in parity.why_unchecked(view(1, "kuuu"), KV).text
+
+
+def test_later_match_does_not_withdraw_a_mismatch():
+    board, match = PageModel(KV, Sweep()), parity.parity_line("both matched", "good")
+    board.add_parity(parity.parity_line("n1 differed", "bad"), 5)
+    board.add_parity(match, 9)
+    expected = {"tone": "bad", "text": "At 9 s, both matched. At 5 s, n1 differed."}
+    assert board.state(9)["parity"] == expected
+    assert document(board, match).check == ("Parity", "both matched. At 5 s, n1 differed.", "bad")
