@@ -6,6 +6,7 @@ fixtures that a test uses decide where it belongs; docs/testing.md has the rules
 
 import os
 import shutil
+from argparse import SUPPRESS
 from functools import cache
 from pathlib import Path
 
@@ -42,7 +43,15 @@ SUITES = {
 }
 
 
-def pytest_addoption(parser):
+def refuse_coverage(_):
+    raise pytest.UsageError(
+        "pytest-cov is not installed. To measure coverage, run: nox -s coverage"
+    )
+
+
+def pytest_addoption(parser, pluginmanager):
+    if not pluginmanager.has_plugin("pytest_cov"):
+        parser.addoption("--cov", nargs="?", const="", type=refuse_coverage, help=SUPPRESS)
     parser.addoption(
         "--suite",
         action="append",

@@ -74,7 +74,10 @@ class Callers:
             _check_origin(origin, host, scope["path"])
         if host is None or not self._checks_host or self._is_known(host):
             return
-        if scope["path"] not in HEALTH_CHECKS:
+        # A real server has an IP address here. A test client that calls the application directly
+        # has the name that it also sends, such as "testserver".
+        server_name, _ = scope.get("server") or (None, None)
+        if scope["path"] not in HEALTH_CHECKS and _name_in(host) != server_name:
             raise UnknownHostError(
                 f"This node does not accept the host name {_shown(host)}. Use its IP address, "
                 "localhost or the name in its ADVERTISE_URL, or add the name to its ALLOWED_HOSTS."

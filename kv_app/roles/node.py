@@ -61,6 +61,7 @@ class Node:
         leader: Set while the node is the leader, or is forming a cluster.
         pending_leader: Set while the node holds the base of a new epoch that is not open yet.
         follower: Set while the node is not the leader.
+        has_started: True once ``start`` has succeeded.
         is_draining: True once the node is about to stop: it begins no new epoch.
         responder: Handles the promotion requests of other nodes.
         promoter: Makes the node the leader of a new epoch.
@@ -92,6 +93,7 @@ class Node:
         self.leader: Leader | None = None
         self.pending_leader: Leader | None = None
         self.follower: Follower | None = None
+        self.has_started = False
         self.is_draining = False
         self.outcomes: Counter[str] = Counter()
         self.connections: set[Any] = set()
@@ -120,6 +122,7 @@ class Node:
             _warn_of_single_node(self.settings.write_quorum)
         self._assume_role()
         self._reminder.start()
+        self.has_started = True
 
     def _assume_role(self) -> None:
         hard_state, settings = self.replica.hard_state, self.settings

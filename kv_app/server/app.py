@@ -27,6 +27,10 @@ from kv_app.server.direct_calls import DirectCalls
 from kv_app.settings import Settings
 
 _READS: Final = frozenset({"GET", "HEAD"})
+_NOT_STARTED: Final = (
+    "The node has not started, because the application's lifespan did not run. In a test, use "
+    "`with TestClient(app) as client:`."
+)
 # Swagger UI shows the endpoints in this order.
 _TAGS: Final = [
     {"name": "keys", "description": "Write to the leader, and read from any node."},
@@ -59,6 +63,8 @@ class NodeApp(FastAPI):
             return
         try:
             self._callers.check(scope)
+            if not self.node.has_started:
+                raise NotAttemptedError(_NOT_STARTED, reason="forming")
             if self.node.isolation.concerns(scope):
                 await self.node.isolation.ignore(receive)
                 return

@@ -8,7 +8,7 @@ import click
 
 from orchestration.cli import cluster_options, options
 from orchestration.cli.cluster_options import cluster_group, one_cluster, warned
-from orchestration.cli.command import Option, command, warn
+from orchestration.cli.command import Option, command, warn, warn_of_unused_locustfile
 from orchestration.cli.options import URL, Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest, parse_engine
@@ -445,6 +445,7 @@ def web(
 
     narrowed = one_cluster(warned(*cluster.without_unused()))
     typed = click.get_current_context().params
+    warn_of_unused_locustfile(workload["locustfile"])
     return serve(
         narrowed if cluster.sizes else replace(narrowed, sizes=None),
         web_host,

@@ -8,6 +8,7 @@ import copy
 import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import click
@@ -352,6 +353,12 @@ def _refuse_locustfile(words: Sequence[str]) -> None:
 
 def warn(message: str) -> None:
     click.echo(f"quorumeter: {message}", err=True)
+
+
+def warn_of_unused_locustfile(locustfile: Path | None) -> None:
+    """Locust runs this file by default, but released scripts expect the built-in workload."""
+    if locustfile is None and Path("locustfile.py").is_file():
+        warn("The built-in workload is used. To run your locustfile, add -f locustfile.py.")
 
 
 def old_words() -> dict[str, str]:

@@ -18,6 +18,7 @@ from orchestration.cli.command import (
     old_words,
     refuse_beside_resume,
     warn_of_old_words,
+    warn_of_unused_locustfile,
 )
 from orchestration.cli.options import Choice, Parsed
 from orchestration.config import limits
@@ -189,6 +190,8 @@ def sweep(
         refuse_beside_resume(BESIDE_RESUME)
         return sweep_command.resume(resume_dir, output, is_confirmed=cluster.is_confirmed)
     request = _request(cluster, chosen)
+    if request.workload is None and not request.custom.pgbench:
+        warn_of_unused_locustfile(request.custom.locustfile)
     if is_dry_run:
         return sweep_command.dry_run(request, fresh_seed=limits.random_seed(), is_json=is_json)
     return sweep_command.sweep(request, output, fresh_seed=limits.random_seed())

@@ -146,8 +146,8 @@ class Launch:
         notes = [*self._config_files.notes.values()]
         if shape:
             notes.append(
-                f"The load shape {type(shape).__name__} does not set the number of users, which "
-                "is constant in a trial."
+                f"The user counts of the load shape {type(shape).__name__} are ignored, because "
+                "the load is constant in a trial. Set the number of users with -u."
             )
         notes += [
             f"Tasks with these tags {verb}: {', '.join(tags)}."

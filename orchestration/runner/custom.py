@@ -166,19 +166,21 @@ def require_new_cluster(custom: CustomWorkload, engine: Engine, hosts: Sequence[
     if custom.finds_new_cluster():
         return
     host = mask_urls(next(iter(hosts), custom.host))
+    ways = [
+        "For a running application, pass --attach with the URL of its database.",
+        "To start it on a new SQL cluster, use sweep with --engine postgres and --app COMMAND.",
+    ]
     if engine.serves_http_users:
-        store = (
-            "To measure a new cluster of the built-in store, remove the host. To measure the store "
-            f"that runs at that host, add --attach {host or 'URL'}. "
-        )
-    else:
-        store = ""
-    raise UsageError(
+        ways = [
+            "To measure a new cluster of the built-in store, remove the host.",
+            f"If the built-in store runs at that host, add `--attach {host or 'URL'}`.",
+            *ways,
+        ]
+    problem = (
         f"The users of {custom.name} send their requests to {host or 'their own host'}, and not to "
-        f"the new cluster that Quorumeter would start, so k would have no effect. {store}For an "
-        "application, pass --attach with the URL of its database, or use sweep --app to start it "
-        f"on a new cluster. A locustfile can also read that cluster's URL from {URL_VARIABLE}."
+        "the new cluster that Quorumeter would start, so k would have no effect."
     )
+    raise UsageError("\n- ".join([problem, *ways]))
 
 
 def read_locustfile(

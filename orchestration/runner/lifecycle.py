@@ -194,7 +194,7 @@ class ActiveRun:
             return report_run(self.folder.path, outcome, output, root=root) or at_best
         print_problem(
             f"{outcome.message} There is no report, because {why_no_report}. The logs are in "
-            f"{self.folder.node_logs}.".strip()
+            f"{self.folder.path}.".strip()
         )
         if root:
             write_index(root)

@@ -13,6 +13,8 @@ import psutil
 import pytest
 from playwright.sync_api import expect
 
+from kv_app.server.app import create_app
+from kv_app.settings import Settings
 from orchestration.system.network import free_ports
 from tests.cluster.background import served
 from tests.cluster.nodes import (
@@ -91,6 +93,19 @@ def test_uvicorn_runs_a_single_node_that_warns_once_and_stores_a_key(variables, 
     [warning] = [line for line in lines if "WARNING kv_app" in line and "ulimit" not in line]
     assert "single node with k=0" in warning
     assert "FOLLOWER_URLS" in warning
+
+
+@pytest.mark.filterwarnings("ignore:Using `httpx` with `starlette.testclient` is deprecated")
+def test_fastapis_test_client_stores_a_key_and_is_told_to_run_the_lifespan():
+    from fastapi.testclient import TestClient  # noqa: PLC0415 - the import gives that warning
+
+    app = create_app(Settings())
+    refusal = TestClient(app).put("/kv/a", json={"value": "1"})
+    assert "with TestClient(app) as client:" in refusal.json()["error"]["message"]
+    with TestClient(app) as client:
+        assert client.put("/kv/a", json={"value": "1"}).status_code == 200
+        assert client.get("/kv/a").json()["value"] == "1"
+        assert client.get("/kv/a", headers={"Host": "other.example"}).status_code == 421
 
 
 # --- Swagger UI -------------------------------------------------------------------------------
@@ -358,7 +373,7 @@ def test_file_that_names_another_host_is_never_redirected(
     sweep = "sweep", "-f", locustfile(f"    host = {other.leader.url!r}"), "--k=1", *ONE_TRIAL
     refusal = tool.run(*sweep, "--out", tmp_path)
     assert refusal.returncode == 64
-    assert f"add --attach {other.leader.url}" in refusal.stderr
+    assert f"add `--attach {other.leader.url}`" in refusal.stderr
 
     tool.run(*sweep, "--attach", url, "--yes", "--out", tmp_path)
     assert other.get("key-1").status_code == 200
@@ -367,6 +382,12 @@ def test_file_that_names_another_host_is_never_redirected(
     advised = tool.run(*sweep, "--attach", other.leader.url, "--yes", "--out", tmp_path)
     assert "Parity: both followers matched the leader" in advised.stdout
     assert advised.stderr.count(UNDO) == 1  # Quorumeter did not start that cluster
+
+
+def test_sweep_without_f_says_how_to_run_the_locustfile_of_its_folder(tool, locustfile, tmp_path):
+    assert "-f locustfile.py" not in tool.run("sweep", "--dry-run", folder=tmp_path).stderr
+    locustfile()
+    assert "add -f locustfile.py" in tool.run("sweep", "--dry-run", folder=tmp_path).stderr
 
 
 # --- the console and the report ---------------------------------------------------------------

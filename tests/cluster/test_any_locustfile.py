@@ -209,8 +209,14 @@ def test_inspection_says_how_the_file_was_understood(shop):
     locustfile = inspect_locustfile(shop, ["--duration", "long"])
     assert (locustfile.kind, locustfile.classes[0].host) == ("locust", None)
     assert locustfile.notes == (
-        "Locust settings in locust.conf: using color, exclude-tags; ignoring run-time.",
-        "The load shape Ramp does not set the number of users, which is constant in a trial.",
+        (
+            "Locust settings in locust.conf: using color, exclude-tags; ignoring run-time. Set the "
+            "load on the command line, as with -u."
+        ),
+        (
+            "The user counts of the load shape Ramp are ignored, because the load is constant in a "
+            "trial. Set the number of users with -u."
+        ),
         "Tasks with these tags are skipped: admin.",
     )
 

@@ -111,9 +111,7 @@ def _marks(
     )
     values, matters = [], False
     for label, configuration in labeled(configurations):
-        for statistic in configuration.shown_ms.keys() & (
-            ["mean"] if is_by_request else STATISTICS
-        ):
+        for statistic in configuration.shown_ms.keys() & STATISTICS:
             values.append((label, configuration.shown_ms[statistic]))
             matters |= _is_doubtful(configurations, configuration, statistic)
         for request in (

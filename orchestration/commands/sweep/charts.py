@@ -293,7 +293,8 @@ def draw_requests(
     if len(names) * len(others) > MOST_BARS:
         names, others = names[:MOST_BARS], [main]
     with report_charts.style():
-        figure = _main_figure(run, summary, "Black lines are 95% confidence intervals.")
+        subtitle = "Black lines are 95% confidence intervals." if main.trials > 1 else ""
+        figure = _main_figure(run, summary, subtitle)
         axes = figure.subplots(gridspec_kw={"left": 0.3, "right": 0.95, "top": 0.84, "bottom": 0.2})
         height = 0.8 / len(others)
         for (row, name), (index, other) in product(enumerate(names), enumerate(others)):

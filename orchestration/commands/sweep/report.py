@@ -13,6 +13,7 @@ from orchestration.commands.sweep.headline import main_configuration, page_decim
 from orchestration.commands.sweep.parity import parity_line, parity_table
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import BURN_IN
+from orchestration.config.thresholds import parse_thresholds
 from orchestration.findings import threshold_results, wording
 from orchestration.report import sections
 from orchestration.report.document import Chart, Document, Judgement, Prose, Result, Terms
@@ -59,7 +60,9 @@ def document(run: Run, summary: Summary) -> Document:
     if manifest.custom and any(
         len(configuration.operations) > 1 for configuration in configurations
     ):
-        totals = replace(table, heading=f"All {plural(noun)} together", caption="", look="")
+        totals = replace(
+            table, heading=f"All {plural(noun)} after the warm-up", caption="", look=""
+        )
         table = requests.overview(configurations, main, noun)
         if main and any(request.shown_cost_ms for request in main.operations.values()):
             # The headline is about one request, which this chart does not show.
@@ -133,9 +136,12 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
         word = "FAILED" if outcome.status == "breached" else outcome.status
         value = threshold_results.finding(outcome)
         verdict = f"{word}: {literal(outcome.text)}"
-        yield Result(
-            MEASURES[outcome.unit], literal(value), verdict, sections.TONES[outcome.status]
-        )
+        name = MEASURES[outcome.unit]
+        (threshold,) = parse_thresholds([outcome.text], "A threshold of the run")
+        # The headline is then about one of several requests.
+        if run.manifest.custom and main and len(main.operations) > 1 and not threshold.request:
+            name += f" of all {plural(wording.request_noun(run.manifest))}"
+        yield Result(name, literal(value), verdict, sections.TONES[outcome.status])
 
 
 OPEN_LOOP: Final = (

@@ -98,7 +98,7 @@ def overview(
         cells = list(zip(values, decimals, strict=True))
         columns.append(
             Column(
-                label if configuration.k else label.replace("k=0", "async"),
+                label,
                 [marked(*cell, sign=is_added, margin=is_added) for cell in cells],
                 short=[marked(*cell, sign=is_added) for cell in cells],
                 rank=int(is_added and configuration is not main),

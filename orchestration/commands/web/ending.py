@@ -36,7 +36,7 @@ def document(model: PageModel, parity: Judgement) -> Document:
     shared = f" ({literal(results['shared'])})" if results["shared"] else ""
     return Document(
         name="web",
-        sentence=f"Results by configuration{shared}:",
+        sentence=f"Results by configuration{shared}, without the seconds around each change:",
         table=Table(columns=columns),
         check=parity,
     )

@@ -103,5 +103,8 @@ class ConfigFiles(LocustConfigParser):
             if keys
         ]
         if parts:
-            self.notes[stream.name] = f"Locust settings in {stream.name}: {'; '.join(parts)}."
+            remedy = " Set the load on the command line, as with -u." if ignored else ""
+            self.notes[stream.name] = (
+                f"Locust settings in {stream.name}: {'; '.join(parts)}.{remedy}"
+            )
         return settings
