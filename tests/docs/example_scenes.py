@@ -66,11 +66,13 @@ def running_shop(database_url):
 def capture_live_page(scratch, links):
     with playing(Tool(scratch), links, "--k=2") as web, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
-        page = browser.new_page(viewport={"width": 1280, "height": 940})
+        page = browser.new_page(viewport={"width": 1280, "height": 880})
         page.goto(web.page)
         page.wait_for_timeout(CLICK_INTERVAL_MS)
         for group, button in CLICKS:
             press(page, group, button)
             page.wait_for_timeout(CLICK_INTERVAL_MS)
         expect_loss(page)
+        page.get_by_role("button", name="Compare now").click()
+        page.wait_for_timeout(CLICK_INTERVAL_MS)
         page.screenshot(path=ROOT / "docs" / "cluster.png")
