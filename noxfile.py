@@ -531,8 +531,9 @@ def coverage(session: nox.Session) -> None:
     pytest = ("pytest", "--hypothesis-profile=thorough")
     run(session, "coverage", "run", "-m", *pytest, *(session.posargs or unit))
     run(session, "coverage", "report")
-    pure = ",".join(PURE_MODULES)
-    run(session, "coverage", "report", f"--include={pure}", "--fail-under=100")
+    if not session.posargs:  # a selection of tests cannot cover all of these modules
+        pure = ",".join(PURE_MODULES)
+        run(session, "coverage", "report", f"--include={pure}", "--fail-under=100")
 
 
 @nox.session(venv_backend="virtualenv")

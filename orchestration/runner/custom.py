@@ -270,7 +270,8 @@ def _announce(
                 "address of your application with --host."
             )
         users = count(user_class.users, "user") if user_class.users else "no users (raise --users)"
-        host = "the cluster" if user_class.host == leader_url else mask_urls(user_class.host)
+        is_leader = user_class.host == leader_url
+        host = "the cluster's leader" if is_leader else mask_urls(user_class.host)
         facts = (users if has_counts else "", host or "no host")
         lines.append(f"  {user_class.name}: {', '.join(filter(None, facts))}")
     print_note("\n".join(lines))

@@ -417,6 +417,11 @@ def test_sweep_counts_requests_names_failures_and_links_to_locust(
     assert "catch_response" in printed
     assert re.search(r"set exit code 3 in 2 trials, which the sweep ignores.*--threshold", printed)
 
+    limit = re.search(r'`--threshold "(errors.*?)"`', printed)[1]
+    limited = tool.run("sweep", "-f", tmp_path / "locustfile.py", "--followers=0", *ONE_TRIAL,
+                       "--threshold", limit, "--out", tmp_path / "limited")  # fmt: skip
+    assert limited.returncode == 99
+
     again = tool.run("report", folder=tmp_path)
     assert again.stdout == done.stdout
 

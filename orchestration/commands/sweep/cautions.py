@@ -187,7 +187,7 @@ def _conditions(
         yield Caution(
             f"The locustfile set exit code {series([*map(str, exit_codes)], 'or')} in {trials}, "
             "which the sweep ignores.",
-            'To fail the sweep on a limit, pass one such as `--threshold "mean<50ms"`.',
+            'Only --threshold sets a limit, such as "mean<50ms" or "errors<1%".',
         )
     if any(OTHER_REQUESTS in configuration.operations for configuration in configurations):
         yield Caution(f"Rare names count as {OTHER_REQUESTS}.", "Group them with Locust's `name=`.")

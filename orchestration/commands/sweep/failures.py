@@ -9,6 +9,7 @@ from orchestration.findings.configurations import Configuration
 from orchestration.report import sections
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
+from orchestration.runs.reasons import Code
 from orchestration.runs.records import Run
 from orchestration.text import count
 
@@ -37,8 +38,13 @@ def failures(run: Run, configurations: Sequence[Configuration]) -> Iterator[Caut
         cause = f"Latencies exclude these errors: {'; '.join(counts)}."
     # Locust counts every status from 400 as a failure, even the 404 for a key that is not set yet.
     is_refused = any(error.startswith("http_4") for each in failing for error in each.errors)
-    remedy = "If such a status is expected, accept it with Locust's `catch_response=True`."
-    yield Caution(cause, remedy if is_refused and run.manifest.custom else "")
+    remedies = []
+    if is_refused and run.manifest.custom:
+        remedies.append("If such a status is expected, accept it with `catch_response=True`.")
+    has_many = any(row.cause.code == Code.MANY_ERRORS for row in run.rows)
+    if has_many and not run.manifest.settings.thresholds:
+        remedies.append('To fail the sweep on errors, pass `--threshold "errors<1%"`.')
+    yield Caution(cause, " ".join(remedies))
 
 
 def _errors_by_name(configurations: Sequence[Configuration]) -> dict[str, Counter[str]]:

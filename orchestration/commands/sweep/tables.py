@@ -46,7 +46,10 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         for configuration in configurations
     ):
         rates = [fixed(configuration.achieved_rate, 0) for configuration in configurations]
-        columns.append(Column(f"{nouns}/s", rates, rank=1, short_heading="per s"))
+        if any(configuration.errors for configuration in configurations):
+            columns.append(Column("succeeded/s", rates, rank=1, short_heading="ok/s"))
+        else:
+            columns.append(Column(f"{nouns}/s", rates, rank=1, short_heading="per s"))
     columns += _source_columns(run, [configuration.k for configuration in configurations])
     followers = plural(wording.engine_of(run.manifest).follower_noun)
     caption = (

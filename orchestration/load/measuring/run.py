@@ -320,7 +320,8 @@ def _log_summary(result: TrialResult) -> None:
         p50_ns, p99_ns = response.upper_percentiles_ns((50, 99))
         causes = ", ".join(f"{code}: {number}" for code, number in operation.errors.items())
         logger.info(
-            "%s: %d succeeded, %d failed%s, %d dropped; latency p50 %.2f ms, p99 %.2f ms",
+            "%s: %d succeeded, %d failed%s, %d dropped; latency p50 %.2f ms, p99 %.2f ms "
+            "(without any warm-up)",
             name,
             operation.ok,
             sum(operation.errors.values()),
