@@ -124,13 +124,13 @@ def fitting_columns(console: Console, table: Table) -> list[Column]:
 
 
 def _choices(columns: Sequence[Column]) -> Iterator[list[Column]]:
-    """Yield possible tables, each narrower than the one before.
+    """Yield possible tables, from the fullest to the barest.
 
     Intervals are left out first, then the columns of the highest rank. Those of rank 0 always stay.
     """
     steps = [[column.at(step) for column in columns] for step in range(4)]
     yield from steps[:3]
-    for step, ranks in ((2, (3, 2, 1)), (3, (1, 0))):
+    for step, ranks in ((2, (3, 2)), (3, (2,)), (2, (1,)), (3, (1, 0))):
         yield from ([c for c in steps[step] if c.rank <= rank] for rank in ranks)
 
 

@@ -38,7 +38,7 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     if any(costs := [configuration.shown_cost_ms for configuration in configurations]):
         texts = [marked(cost, decimals, sign=True, margin=True) for cost in costs]
         short = [marked(cost, decimals, sign=True) for cost in costs]
-        columns.append(Column("added (ms)", texts, short=short, spares_at=3))
+        columns.append(Column("added (ms)", texts, short=short, short_heading="added", spares_at=3))
     nouns = plural(wording.request_noun(run.manifest))
     columns += _count_columns(run, configurations, nouns)
     if any(
