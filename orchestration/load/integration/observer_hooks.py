@@ -225,7 +225,7 @@ class ObserverHooks:
         runner = environment.runner
         users = self._running_users if steering.users is None else steering.users
         hosts = {environment.host or user.host for user in environment.user_classes}
-        if hosts == {self._leader_url} != {steering.leader_url}:
+        if hosts == {self._leader_url} and steering.leader_url != self._leader_url:
             # These users load the leader itself, and take their host when they start.
             environment.host = self._leader_url = steering.leader_url
             runner.stop()
