@@ -69,9 +69,10 @@ def test_peers_prints_a_ratio_for_each_peer(tmp_path, monkeypatch, require_serve
     monkeypatch.setattr(peers, "CLIENTS", (16,))
     monkeypatch.setattr(turns, "LONGEST_REST_S", 0)
     output = run_part("peers", tmp_path)
-    assert re.search(r"relative to bare libpq .*: \d\.\d\d\. Target .* 0\.9", output)
+    # Beside other tests, a peer can get so little CPU time that the ratio has any size.
+    assert re.search(r"relative to bare libpq .*: [\d,]+\.\d\d\. Target .* 0\.9", output)
     for name in ("pgbench", "wrk"):
-        assert re.search(rf"relative to {name} .*: \d\.\d\d\.\n", output)
+        assert re.search(rf"relative to {name} .*: [\d,]+\.\d\d\.\n", output)
 
 
 @pytest.mark.parametrize(("factor", "verdict"), [(1, "met"), (1.01, "missed")])
