@@ -191,6 +191,7 @@ def test_every_option_of_locust_is_accepted_or_has_a_hint():
     assert not of_locust - {*hints.ADVICE}.union(*map(options_of, cli.commands.values()))
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_report_without_a_folder_reports_the_latest_run(tmp_path, result):
     code, out, err = result("report")
     assert (code, out) == (64, "")
