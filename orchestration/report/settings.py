@@ -76,16 +76,16 @@ def flattened(manifest: Manifest) -> dict[str, Any]:
         settings |= dict.fromkeys(settings.keys() & KEY_VALUE_SETTINGS)
     return settings | {
         "workload_file": custom.name,
-        "workload_digest": _digest(custom.digest),
+        "workload_digest": digest_text(custom.digest),
         "workload_options": shlex.join(custom.arguments),
         "host": custom.host,
         "app": custom.app,
         "init_file": PureWindowsPath(custom.init).name,  # splits at both kinds of slashes
-        "init_digest": _digest(custom.init_digest),
+        "init_digest": digest_text(custom.init_digest),
     }
 
 
-def _digest(digest: str) -> str:
+def digest_text(digest: str) -> str:
     return f"SHA-256 {digest[:DIGEST_CHARACTERS]}" if digest else ""
 
 

@@ -16,17 +16,13 @@ from orchestration.commands.compare.noise import (
     read_noise_floor,
 )
 from orchestration.commands.compare.report import NAME, document
-from orchestration.commands.compare.results import (
-    FREE_OF_CALIBRATION,
-    Comparison,
-    settings_that_differ,
-)
+from orchestration.commands.compare.results import Comparison
 from orchestration.commands.compare.results import compare as compare_runs
+from orchestration.commands.conditions import of_calibration, of_sweep
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.errors import ExitCode, UsageError
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
-from orchestration.report.settings import flattened
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import DRILL, OUT_REMEDY, REHEARSAL, run_type_name, to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
@@ -142,11 +138,10 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
         sentences.append(
             "It may be too high, because an earlier version computed it and its runs are missing."
         )
-    names = ("the calibration", "NEW")
-    if differing := settings_that_differ(
-        floor.conditions, flattened(new.manifest), names, FREE_OF_CALIBRATION
-    ):
-        sentences.append(f"The calibration used different settings ({'; '.join(differing)}).")
+    # Nothing may differ, because a noise floor also depends on the trials and on k.
+    if differences := of_calibration(floor.conditions).differences(of_sweep(new), free=()):
+        phrases = (each.describe("in the calibration", "in NEW") for each in differences)
+        sentences.append(f"The calibration used different settings ({'; '.join(phrases)}).")
     return " ".join(sentences)
 
 

@@ -1,6 +1,6 @@
 """Compares two drills: their downtime and data loss, side by side."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -15,11 +15,10 @@ from orchestration.commands.compare.drill_results import (
     compare_metrics,
 )
 from orchestration.commands.compare.report import NAME, RUN_COLOURS
+from orchestration.commands.conditions import Difference, names_in, of_drill
 from orchestration.commands.drill import records, sentences
 from orchestration.commands.drill.results import summarise
 from orchestration.commands.drill.summary import DrillSummary
-from orchestration.engines.interface.identity import Identity, Relation, identify
-from orchestration.engines.interface.registry import find
 from orchestration.errors import ExitCode
 from orchestration.report import charts
 from orchestration.report.document import (
@@ -41,6 +40,8 @@ if TYPE_CHECKING:
 
 # A manager notices a failure at some point of its polling cycle, so equal setups differ this much.
 DEFAULT_MARGIN_PERCENT: Final = 25.0
+# These conditions may differ. Results are per outage, and the machine runs only the clients.
+FREE: Final = names_in("machine") | {"trials", "duration_s"}
 LABELS: Final = {
     "lost": "lost writes",
     "downtime_s": "database downtime",
@@ -91,35 +92,22 @@ def compare(
     summaries = {side: summarise(run) for side, run in runs.items()}
     margin_percent = DEFAULT_MARGIN_PERCENT if margin_percent is None else margin_percent
     metrics = compare_metrics(summaries["BASE"], summaries["NEW"], margin_percent)
+    differences = of_drill(runs["BASE"]).differences(of_drill(runs["NEW"]), FREE)
     comparison = DrillComparison(
         base=summaries["BASE"].run,
         new=summaries["NEW"].run,
         sentence=" ".join([*_failures(summaries), _headline(metrics)]),
         margin_percent=margin_percent,
         metrics=metrics,
-        differences=_differences(*runs.values()),
+        differences=names_of(differences),
     )
-    return comparison, _document(comparison, runs, summaries)
+    return comparison, _document(comparison, runs, summaries, differences)
 
 
-def _identity(run: records.DrillRun) -> Identity:
-    plan = run.manifest.plan
-    later = (setting.revealed for setting in run.events(records.Setting))
-    return identify(find(plan.engine), plan.url, run.manifest.revealed, later)
-
-
-def _differences(base_run: records.DrillRun, new_run: records.DrillRun) -> list[str]:
-    """What makes the numbers differ, apart from the change that the user is testing."""
-    base, new = base_run.manifest, new_run.manifest
-    differs = {
-        "cluster": _identity(base_run).relation_to(_identity(new_run)) is not Relation.SAME,
-        "write rate": base.plan.rate_per_s != new.plan.rate_per_s,
-        "trigger": base.plan.trigger != new.plan.trigger,
-    }
-    if base.plan.workload and new.plan.workload:
-        differs["locustfile"] = base.plan.workload.digest != new.plan.workload.digest
-        differs["number of users"] = base.plan.users != new.plan.users
-    return [name for name, is_different in differs.items() if is_different]
+def names_of(differences: Sequence[Difference]) -> list[str]:
+    """Return ``differences`` of ``comparison.json``, whose entries programs may look for."""
+    released = {"cluster": "cluster", "workload_digest": "locustfile"}
+    return [released.get(difference.name, difference.label) for difference in differences]
 
 
 def _text(name: str, span: Span | None) -> str:
@@ -180,6 +168,7 @@ def _document(
     comparison: DrillComparison,
     runs: dict[str, records.DrillRun],
     summaries: dict[str, DrillSummary],
+    differences: Sequence[Difference],
 ) -> Document:
     metrics = comparison.metrics
     warnings = [
@@ -196,10 +185,9 @@ def _document(
             warnings.append(
                 Caution(f"In {side}, {count(restarts, 'outage')} ended without a failover.")
             )
-    if differences := comparison.differences:
-        if _identity(runs["BASE"]).relation_to(_identity(runs["NEW"])) is Relation.UNKNOWN:
-            differences = ["address" if name == "cluster" else name for name in differences]
-        warnings.append(Caution(f"The drills differ in their {series(differences)}."))
+    if differences:
+        labels = series(difference.label for difference in differences)
+        warnings.append(Caution(f"The drills differ in their {labels}."))
     unclear = [metric for metric in metrics.values() if metric.verdict == "unclear"]
     if any(metric.observed != "similar" for metric in unclear):
         warnings.append(_too_few_outages(summaries))

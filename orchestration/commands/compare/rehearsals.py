@@ -11,8 +11,9 @@ from typing import Final
 import msgspec
 
 from orchestration.commands.compare.drill_results import Margin, Verdict
-from orchestration.commands.compare.drills import DEFAULT_MARGIN_PERCENT, TONES
+from orchestration.commands.compare.drills import DEFAULT_MARGIN_PERCENT, TONES, names_of
 from orchestration.commands.compare.report import NAME
+from orchestration.commands.conditions import of_rehearsal
 from orchestration.commands.rehearsal import records, results, sentences, write_sentences
 from orchestration.commands.rehearsal.summary import FaultResult, Outcome, RehearsalSummary
 from orchestration.config.rehearsal import MEANINGS, Fault
@@ -23,6 +24,8 @@ from orchestration.text import count, series
 
 # A client repeats an unanswered connection request only after 1 or 2 s.
 RESOLUTION_S: Final = 2.0
+# These conditions may differ. The application is what is tested, and each fault has its own row.
+FREE: Final = frozenset({"app", "host", "faults"})
 
 
 class FaultComparison(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,15 +86,18 @@ def compare(
         )
         for before, after in pairs
     ]
+    of_base, of_new = (of_rehearsal(run.manifest) for run in runs.values())
+    differences = of_base.differences(of_new, FREE)
     comparison = RehearsalComparison(
         base=base.run,
         new=new.run,
         sentence=_headline(faults, new),
         margin_percent=margin_percent,
         faults=faults,
-        differences=_differences(runs["BASE"].manifest, runs["NEW"].manifest),
+        differences=names_of(differences),
     )
-    warning = Caution(f"The rehearsals differ in their {series(comparison.differences)}.")
+    labels = series(difference.label for difference in differences)
+    warning = Caution(f"The rehearsals differ in their {labels}.")
     return comparison, Document(
         name=NAME,
         sentence=comparison.sentence,
@@ -193,18 +199,3 @@ def _headline(faults: list[FaultComparison], new: RehearsalSummary) -> str:
     if wrong := [fault.fault for fault in new.faults if fault.has_wrong_writes]:
         parts.append(f"In NEW, the application lost or duplicated writes in {series(wrong)}.")
     return " ".join(parts)
-
-
-def _differences(base: records.RehearsalManifest, new: records.RehearsalManifest) -> list[str]:
-    """What makes the results differ, apart from the application."""
-    differs = {
-        "k": base.plan.k != new.plan.k,
-        "locustfile": base.plan.workload.digest != new.plan.workload.digest,
-        "number of users": base.plan.users != new.plan.users,
-        "length of a fault": base.plan.fault_s != new.plan.fault_s,
-        "timeout": base.plan.timeout_s != new.plan.timeout_s,
-    }
-    return [
-        *(difference.field for difference in base.clusters[0].differences(new.clusters[0])),
-        *(name for name, is_different in differs.items() if is_different),
-    ]

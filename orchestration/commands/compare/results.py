@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -18,19 +18,19 @@ from orchestration.commands.compare.metrics import (
     trials_by_configuration,
     values_of,
 )
-from orchestration.commands.compare.noise import HARDWARE, NoiseFloor
+from orchestration.commands.conditions import of_sweep
 from orchestration.findings.validity import RATE, with_headline, worst_status
-from orchestration.findings.wording import differing, labels, load_options
-from orchestration.report.markup import code, literal
+from orchestration.findings.wording import labels, load_options
+from orchestration.report.markup import code
 from orchestration.report.sections import shortened
-from orchestration.report.settings import flattened, label_of, value_text
 from orchestration.runs.records import ConfigurationKey, TrialStatus
 from orchestration.text import count, exact, fixed, series
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from orchestration.analysis.changes import Direction
+    from orchestration.commands.compare.noise import NoiseFloor
     from orchestration.runs.records import Run, TrialRow
 
 
@@ -51,6 +51,8 @@ ChangeVerdict = Literal[
 SCHEMA = 2
 WORSE: tuple[ChangeVerdict, ...] = ("slower", "wider", "lower")
 BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
+# These conditions may differ, because they only change which trials are run.
+FREE = frozenset({"quorums", "trials"})
 
 
 class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -210,7 +212,10 @@ def compare(
         new_label=new.manifest.label,
         sentence="",
         margin_percent=margin_percent,
-        differences=settings_that_differ(_conditions(base), _conditions(new), ("BASE", "NEW")),
+        differences=[
+            difference.describe("in BASE", "in NEW")
+            for difference in of_sweep(base).differences(of_sweep(new), FREE)
+        ],
         notes=[],
         configurations=configurations,
         only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
@@ -340,62 +345,6 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
 
 def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
     return key.scenario, key.ack, key.rate or 0.0, key.users or 0, key.k
-
-
-# --------------------------------------------------------------------------------------------------
-# Settings and conditions that differ between two runs, and should not.
-
-# Settings that may differ: names, seeds, and those that only change which trials are run.
-FREE_SETTINGS = frozenset({"name", "seed", "trials", "quorums", "acks", "thresholds"})
-# Settings that may differ from a calibration's: a noise floor depends on trials, k and ack.
-FREE_OF_CALIBRATION = FREE_SETTINGS - {"trials", "quorums", "acks"}
-# Read from the trials, since the settings of a run on an attached cluster lack some.
-TRIAL_FACTS = (
-    "engine",
-    "followers",
-    "operation",
-    "delay_ms",
-    "links",
-    "delay_model",
-    "warmup_s",
-    "duration_s",
-)
-ENVIRONMENT = (*HARDWARE, "kernel", "python", "locust")
-# A difference in these explains a change less often than any other, so it is listed last.
-MINOR_SETTINGS = ("duration_s", "warmup_s")
-DEFAULT = "the default"
-
-
-def settings_that_differ(
-    first: Mapping[str, Any],
-    second: Mapping[str, Any],
-    names: tuple[str, str],
-    free: Collection[str] = FREE_SETTINGS,
-) -> list[str]:
-    """Return a phrase for each setting that both have and that differs, except for `free` ones."""
-    keys = sorted(differing(first, second, free), key=lambda key: key in MINOR_SETTINGS)
-    return [
-        f"{label_of(key)}: {_setting_text(key, first[key])} in {names[0]}, "
-        f"{_setting_text(key, second[key])} in {names[1]}"
-        for key in keys
-    ]
-
-
-def _setting_text(key: str, value: Any) -> str:
-    is_default = value is None and key in {"record_count", "value_bytes"}
-    return DEFAULT if is_default else literal(value_text(key, value))
-
-
-def _conditions(run: Run) -> dict[str, Any]:
-    manifest = run.manifest
-    conditions = flattened(manifest)
-    if (custom := manifest.custom) and custom.kind == "pgbench":
-        conditions |= {"mix_of_scripts": custom.mix, "scale": custom.scale or DEFAULT}
-    if run.rows:
-        conditions |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
-    recorded = manifest.versions | manifest.machine
-    conditions |= {name: recorded[name] for name in ENVIRONMENT if name in recorded}
-    return conditions | {"ack": " and ".join(sorted({row.ack or manifest.ack for row in run.rows}))}
 
 
 # --------------------------------------------------------------------------------------------------

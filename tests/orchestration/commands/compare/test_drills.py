@@ -260,3 +260,14 @@ def test_other_load_on_the_application_is_named(tmp_path, capsys):
         (folder / "manifest.json").write_text(json.dumps(manifest), encoding="utf-8")
     assert run(["compare", *map(str, folders), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["differences"] == ["locustfile", "number of users"]
+
+
+def test_other_options_of_locust_are_named(tmp_path, capsys):
+    for tag in ("write", "read"):
+        Simulation([outage(4)]).save(tmp_path / tag)
+        manifest = json.loads((tmp_path / tag / "manifest.json").read_bytes())
+        workload = {"kind": "locust", "path": "shop.py", "arguments": ["--tags", tag]}
+        manifest["plan"] |= {"users": 5, "workload": workload}
+        (tmp_path / tag / "manifest.json").write_text(json.dumps(manifest), encoding="utf-8")
+    assert run(["compare", str(tmp_path / "write"), str(tmp_path / "read"), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["differences"] == ["load generator options"]

@@ -24,7 +24,6 @@ from orchestration.commands.compare.results import (
     MetricChange,
     _headline,
     compare,
-    settings_that_differ,
 )
 from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
@@ -264,7 +263,7 @@ def test_rows_without_an_ack_take_that_of_their_manifest(make):
     comparison = compare(make("base", rows, ack="memory"), make("new", both, ack="mixed"))
     assert [(cell.ack, cell.k) for cell in comparison.configurations] == [("memory", 1)]
     assert [cell.ack for cell in comparison.only_in_new] == ["fsync"]
-    assert "acknowledgment: memory in BASE, fsync and memory in NEW" in comparison.differences
+    assert "acknowledgment level: memory in BASE, fsync and memory in NEW" in comparison.differences
 
 
 def test_blocks_are_taken_in_their_order(make):
@@ -277,12 +276,12 @@ def test_blocks_are_taken_in_their_order(make):
 @pytest.mark.parametrize(
     ("rows", "manifest", "difference"),
     [
-        ({"followers": 3}, {}, "followers: 5 in BASE, 3 in NEW"),
+        ({"followers": 3}, {}, "number of followers: 5 in BASE, 3 in NEW"),
         ({"delay_ms": [0, 22]}, {}, "link delay: 0 to 100 ms in BASE, 0 to 22 ms in NEW"),
         ({"delay_model": "fifo"}, {}, "delay model: independent in BASE, fifo in NEW"),
         ({"duration_s": 8.0}, {}, "trial duration: 10 s in BASE, 8 s in NEW"),
         ({"operation": "read"}, {}, "operation: write in BASE, read in NEW"),
-        ({}, {"ack": "fsync"}, "acknowledgment: memory in BASE, fsync in NEW"),
+        ({}, {"ack": "fsync"}, "acknowledgment level: memory in BASE, fsync in NEW"),
         ({}, {"scenario": {"workload": "mixed"}}, "workload: writes in BASE, mixed in NEW"),
         ({}, {"machine": {"cores": 4}}, "cores: 2 in BASE, 4 in NEW"),
         ({}, {"versions": {"locust": "2.1"}}, "locust: 2.0 in BASE, 2.1 in NEW"),
@@ -297,27 +296,28 @@ def test_runs_that_are_not_alike_are_distinguished(make, rows, manifest, differe
     assert compare(base, new).differences == [difference]
 
 
-def test_settings_of_one_side_alone_are_no_difference():
+def differences_of(make, base, new):
+    """Return how two runs with these scenarios differ."""
+    rows = simulated.sweep([1])
+    return compare(make("base", rows, scenario=base), make("new", rows, scenario=new)).differences
+
+
+def test_settings_of_one_side_alone_are_no_difference(make):
     """An older version did not record them; seeds and names may differ."""
-    settings = {"rate_per_s": 1e6, "seed": 1, "trials": 3, "name": "a", "old": 1, "keys": None}
-    other = {"rate_per_s": 1e6 + 1, "seed": 2, "trials": 5, "name": "b", "new": 1, "keys": 10}
-    assert settings_that_differ(settings, other, ("A", "B")) == [
-        "request rate: 1,000,000 per second in A, 1,000,001 per second in B",
-        "keys: none in A, 10 in B",
+    settings = {"total_requests": 10**6, "seed": 1, "trials": 3, "name": "a", "processes": 2}
+    other = {"total_requests": 10**6 + 1, "seed": 2, "trials": 5, "name": "b", "is_quick": True}
+    assert differences_of(make, settings, other) == [
+        "requests per trial: 1,000,000 in BASE, 1,000,001 in NEW"
     ]
 
 
-def test_link_delay_is_listed_before_the_length_of_trials():
+def test_link_delay_is_listed_before_the_length_of_trials(make):
     """A page folds all notes but the first."""
-    base, new = ({"warmup_s": n, "duration_s": n, "delay_ms": [0, n]} for n in (1, 2))
-    assert settings_that_differ(base, new, ("A", "B"))[0].startswith("link delay")
-
-
-def test_settings_in_a_tuple_and_in_a_list_are_the_same():
-    """One side was just resolved, the other read from JSON."""
-    settings, other = {"delay_ms": (0.0, 20.0)}, {"delay_ms": [0, 20]}
-    assert settings_that_differ(settings, other, ("A", "B")) == []
-    assert settings_that_differ(settings, {"delay_ms": [0, 22]}, ("A", "B"))
+    base, new = (
+        make(str(n), simulated.sweep([1], warmup_s=n, duration_s=n, delay_ms=(0, n)))
+        for n in (1, 2)
+    )
+    assert compare(base, new).differences[0].startswith("link delay")
 
 
 @pytest.mark.parametrize(("ids", "known"), [("aa", True), ("a-", False), ("--", False)])
@@ -467,12 +467,27 @@ def test_runs_are_too_noisy_if_most_metrics_are_unclear(make, unclear, is_too_no
 
 
 @pytest.mark.parametrize("name", ["value_bytes", "record_count"])
-def test_omitted_size_is_called_the_default(name):
-    (difference,) = settings_that_differ({name: None}, {name: 100}, ("A", "B"))
-    assert "the default in A" in difference
+def test_omitted_size_is_called_the_default(make, name):
+    (difference,) = differences_of(make, {name: None}, {name: 100})
+    assert "the default in BASE" in difference
 
 
 def test_note_says_that_the_margin_skips_single_requests(make):
     run = make("base", simulated_custom.sweep(ks=[0]))
     comparison = compare(run, run, floor(**dict.fromkeys(FIGURES, 0.001)), margin_percent=50.0)
     assert any("--margin" in note for note in comparison.notes)
+
+
+def test_local_and_existing_store_differ_only_in_their_deployment(make):
+    base = make("base", simulated.sweep([1]))
+    new = make("new", simulated.sweep([1], engine="attached"), engine="attached")
+    assert compare(base, new).differences == ["deployment: local in BASE, attached in NEW"]
+
+
+def test_command_of_the_application_is_not_shown(make):
+    base, new = (
+        make(word, simulated.sweep([1]), scenario={"custom": simulated_custom.LOCUSTFILE | app})
+        for word in ("hunter2", "swordfish")
+        for app in [{"app": f"DB_PASSWORD={word} ./serve"}]
+    )
+    assert compare(base, new).differences == ["application command"]
