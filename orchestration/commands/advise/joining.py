@@ -1,36 +1,53 @@
-"""Whether runs can be joined: compares their clusters, and names the field that differs."""
+"""Whether runs can be joined: compares their conditions, and names the field that differs."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from orchestration.commands.conditions import Difference, RunConditions, names_in, of_sweep
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.errors import UsageError
 from orchestration.findings.wording import workload
 from orchestration.report.markup import literal
-from orchestration.runs.engines import recorded_engine
+from orchestration.text import series
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from orchestration.commands.chaos.results import ChaosSummary
-    from orchestration.config.custom_workload import CustomWorkload
-    from orchestration.engines.interface.spec import Ack, ClusterSpec, Difference
+    from orchestration.engines.interface.spec import Ack, ClusterSpec
     from orchestration.runs.records import Run
 
 # If two runs differ in one of these, the same k means something else in each.
 MUST_MATCH = ("--followers", "--ack")
+# A local cluster can stand in for an existing one, and the built-in workloads write alike. The
+# machine's ID is enough to tell machines apart.
+_ALWAYS_FREE = (names_in("deployment", "timing", "machine") - {"machine_id"}) | {
+    "workload",
+    "operation",
+    "read_share",
+    "read_from",
+}
+# The conditions that may differ between the runs of one engine. A search varies the load.
+FREE = _ALWAYS_FREE | names_in("load")
+# The conditions that may differ between the sweeps of two engines.
+FREE_BETWEEN_ENGINES = _ALWAYS_FREE | {"engine", "ack", "delay_model"}
 USUAL_RULES = {"quorum", OWN_RULE}
 
 
 class RunClusters(NamedTuple):
-    """The name of a run, and its largest cluster at each acknowledgment level, memory first."""
+    """The name of a run, and its largest cluster at each acknowledgment level, memory first.
+
+    Attributes:
+        conditions: what else is known about the run.
+    """
 
     name: str
     specs: tuple[ClusterSpec, ...]
+    conditions: RunConditions = RunConditions()
     is_chaos: bool = False
 
     @property
@@ -39,7 +56,7 @@ class RunClusters(NamedTuple):
 
 
 class Mismatch(NamedTuple):
-    """A difference between the cluster of a run and that of the run it is to be joined with."""
+    """A difference between a run and the run that it is to be joined with."""
 
     run: RunClusters
     reference: RunClusters
@@ -47,7 +64,12 @@ class Mismatch(NamedTuple):
 
     def describe(self, quoted: Callable[[str], str] = str) -> str:
         """Return a clause with the field, both values and both runs."""
-        field, _, ours, theirs = self.difference
+        field = self.difference.label
+        if self.difference.values is None:
+            return (
+                f"{quoted(self.run.name)} and {quoted(self.reference.name)} differ in the {field}"
+            )
+        ours, theirs = self.difference.values
         return (
             f"the {field} is {quoted(ours)} in {quoted(self.run.name)}, but {quoted(theirs)} in "
             f"{quoted(self.reference.name)}"
@@ -55,7 +77,8 @@ class Mismatch(NamedTuple):
 
     @property
     def remedy(self) -> str:
-        return f"Repeat one of them with the same {self.difference.option}."
+        same = self.difference.option or self.difference.label
+        return f"Repeat one of them with the same {same}."
 
 
 def clusters_of_benchmark(run: Run) -> RunClusters:
@@ -63,7 +86,7 @@ def clusters_of_benchmark(run: Run) -> RunClusters:
     spec = max(run.manifest.observed_clusters, key=lambda cluster: cluster.followers)
     # An existing cluster can report a level that no option selects, such as "mixed".
     specs = (replace(spec, ack=cast("Ack", ack)) for ack in acks_of(run))
-    return RunClusters(run.manifest.run, tuple(map(_with_default_settings, specs)))
+    return RunClusters(run.manifest.run, tuple(specs), of_sweep(run))
 
 
 def clusters_of_cost(run: Run | EstimateRun) -> RunClusters:
@@ -73,7 +96,7 @@ def clusters_of_cost(run: Run | EstimateRun) -> RunClusters:
 
 
 def clusters_of_chaos(summary: ChaosSummary) -> RunClusters:
-    return RunClusters(summary.run, (_with_default_settings(summary.cluster),), is_chaos=True)
+    return RunClusters(summary.run, (summary.cluster,), is_chaos=True)
 
 
 def acks_of(run: Run) -> list[str]:
@@ -82,47 +105,40 @@ def acks_of(run: Run) -> list[str]:
     return sorted(acks, key=lambda ack: (ack != "memory", ack))
 
 
-def workload_difference(run: Run, reference: Run) -> str:
-    """Return a clause if the costs of two runs are those of different workloads; otherwise "".
-
-    The built-in workloads count as one, because their writes are the same.
-    """
-    ours, theirs = run.manifest.custom, reference.manifest.custom
-    if _identity(ours) == _identity(theirs):
-        return ""
-    name, other = workload(run.manifest), workload(reference.manifest)
-    if name == other:
-        return (
-            f"it measured another version of {name} than {reference.manifest.run}, or other options"
+def mismatches(
+    run: RunClusters, reference: RunClusters, free: Collection[str] = FREE
+) -> list[Mismatch]:
+    """Compare two runs on their clusters that are most alike, if a run has several."""
+    pairs = (
+        run.conditions.with_cluster(ours).differences(
+            reference.conditions.with_cluster(theirs), free
         )
-    return f"it measured {name}, but {reference.manifest.run} measured {other}"
-
-
-def _identity(custom: CustomWorkload | None) -> tuple[object, ...]:
-    if custom is None:
-        return ()
-    return (
-        custom.kind,
-        custom.digest or custom.path,
-        custom.host,
-        custom.init_digest,
-        custom.arguments,
-        custom.mix,
+        for theirs in reference.specs
+        for ours in run.specs
     )
-
-
-def _with_default_settings(spec: ClusterSpec) -> ClusterSpec:
-    if spec.attached:
-        return spec  # its own configuration decides
-    settings = recorded_engine(spec.engine).settings
-    defaults = {name: next(iter(values)) for name, values in settings.items()}
-    return replace(spec, settings={**defaults, **spec.settings})
-
-
-def mismatches(run: RunClusters, reference: RunClusters) -> list[Mismatch]:
-    """Compare the clusters of two runs that are most alike, if a run has several."""
-    pairs = (ours.differences(theirs) for theirs in reference.specs for ours in run.specs)
     return [Mismatch(run, reference, difference) for difference in min(pairs, key=len)]
+
+
+def has_same_cluster(run: RunClusters, reference: RunClusters) -> bool:
+    differing = {mismatch.difference.name for mismatch in mismatches(run, reference)}
+    return not differing & names_in("cluster")
+
+
+def why_other_workload(search: Run, sweep: Run) -> str:
+    """Return a clause if a search says nothing about the user's workload in a sweep, or else ""."""
+    if not search.manifest.custom and not sweep.manifest.custom:
+        return ""
+    labels = [
+        difference.label
+        for difference in of_sweep(search).differences(of_sweep(sweep), FREE)
+        if difference.name in names_in("workload")
+    ]
+    if not labels:
+        return ""
+    name, other = workload(search.manifest), workload(sweep.manifest)
+    if name == other:
+        return f"it differs from {sweep.manifest.run} in the {series(labels)}"
+    return f"it measured {name}, but {sweep.manifest.run} measured {other}"
 
 
 def join(runs: Sequence[RunClusters]) -> tuple[ClusterSpec, list[str]]:
@@ -139,8 +155,13 @@ def join(runs: Sequence[RunClusters]) -> tuple[ClusterSpec, list[str]]:
     first, *others = sorted(runs, key=lambda run: not run.is_chaos)
     reference = first._replace(specs=first.specs[:1])
     warnings = []
+    # A chaos run has only a cluster, so the rest is compared with the first run that has more.
+    fuller = next((run for run in runs if run.conditions != RunConditions()), reference)
     for run in others:
-        for mismatch in mismatches(run, reference):
+        found = mismatches(run, reference)
+        if first.is_chaos:
+            found += mismatches(run, fuller, FREE | names_in("cluster"))
+        for mismatch in found:
             if mismatch.difference.option not in MUST_MATCH:
                 warnings.append(f"{run.engine}: {mismatch.describe(literal)}. {mismatch.remedy}")
             elif mismatch.difference.option == "--ack" and not run.is_chaos:

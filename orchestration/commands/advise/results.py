@@ -13,13 +13,14 @@ from orchestration.commands.advise.cost import NOISY, main_cost, slowest_request
 from orchestration.commands.advise.evidence import LOSS_EVENTS, figure_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
 from orchestration.commands.advise.joining import (
+    FREE_BETWEEN_ENGINES,
     acks_of,
     clusters_of_benchmark,
     clusters_of_chaos,
     clusters_of_cost,
     join,
+    mismatches,
     unusual_options,
-    workload_difference,
 )
 from orchestration.commands.advise.next_command import TOO_NOISY, NextRuns, option_to_drill
 from orchestration.commands.advise.policy import k_with_same_cost, policy_of
@@ -38,6 +39,7 @@ from orchestration.commands.advise.summary import (
     Sustained,
 )
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
+from orchestration.commands.conditions import implied_by_k
 from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
@@ -48,7 +50,6 @@ from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Manifest, Run, RunHeader
-from orchestration.text import exact, series
 
 
 def advise(
@@ -283,8 +284,8 @@ def _common_cluster(subject: Subject) -> tuple[int, str, list[str]]:
         # A drill can begin while a follower is still down after the previous one.
         follower_counts = (drill.manifest.revealed.followers or 0 for drill in subject.drills)
         return max(follower_counts, default=0), "", []
-    spec, mismatches = join(clusters)
-    return spec.followers, spec.ack, mismatches
+    spec, warnings = join(clusters)
+    return spec.followers, spec.ack, warnings
 
 
 def _latencies(subject: Subject, ack: str) -> dict[int, Configuration]:
@@ -365,17 +366,21 @@ def _command_of(run: Run) -> list[str]:
 
 
 def _unlike_costs(sweeps: Sequence[Run]) -> list[str]:
-    """Warn if the latencies of several engines were measured under different loads."""
-    warnings = [
-        f"The latencies of {origin_of(run).engine} and {origin_of(sweeps[0]).engine} are not "
-        f"comparable. {origin_of(run).engine}: {literal(difference)}."
-        for run in sweeps[1:]
-        if (difference := workload_difference(run, sweeps[0]))
-    ]
-    rates = {origin_of(run).engine: run.manifest.settings.rate_per_s for run in sweeps}
-    if any(run.manifest.pilot for run in sweeps) and len({*filter(None, rates.values())}) > 1:
-        engine_rates = series(f"{exact(rate)}/s on {name}" for name, rate in rates.items() if rate)
-        warnings.append(f"Because of a pilot, the sweeps ran at different rates: {engine_rates}.")
+    """Warn if the latencies of several engines were measured under different conditions."""
+    warnings = []
+    for run in sweeps[1:]:
+        pair = clusters_of_benchmark(sweeps[0]), clusters_of_benchmark(run)
+        first, other = (literal(each.engine) for each in pair)
+        free = FREE_BETWEEN_ENGINES | implied_by_k(sweeps[0], run)
+        phrases = [
+            mismatch.difference.describe(f"on {first}", f"on {other}")
+            for mismatch in mismatches(*pair, free)
+        ]
+        if phrases:
+            warnings.append(
+                f"The latencies of {first} and {other} are not comparable, because their sweeps "
+                f"differ in {'; '.join(phrases)}."
+            )
     return warnings
 
 

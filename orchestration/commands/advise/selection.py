@@ -20,9 +20,10 @@ from orchestration.commands.advise.joining import (
     clusters_of_benchmark,
     clusters_of_chaos,
     clusters_of_cost,
+    has_same_cluster,
     mismatches,
     unusual_options,
-    workload_difference,
+    why_other_workload,
 )
 from orchestration.commands.advise.stored import AnyRun, CostRun, Drill, Origin, origin_of
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
@@ -192,7 +193,7 @@ class _Selector:
             run
             for run in usable.values()
             if not _why_elsewhere(origin_of(run), subject.history)
-            and not mismatches(clusters_of_cost(run), clusters_of_cost(latest))
+            and has_same_cluster(clusters_of_cost(run), clusters_of_cost(latest))
         ]
         subject.cost = max(alike, key=_quality) if len(alike) > 1 else latest
         for path, run in usable.items():
@@ -435,7 +436,7 @@ def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
         remedy = "Advice requires write throughput. Run `quorumeter saturate --workload writes`."
         return Obstacle(Why.UNUSABLE, "it measured a workload with reads", remedy)
     remedy = "Repeat it with the workload and the cluster of the sweep."
-    if subject.sweep and (difference := workload_difference(search.run, subject.sweep)):
+    if subject.sweep and (difference := why_other_workload(search.run, subject.sweep)):
         return Obstacle(Why.UNUSABLE, difference, remedy)
     if origin.url and (elsewhere := _why_elsewhere(origin, subject.history)):
         return elsewhere._replace(remedy=remedy)
@@ -465,7 +466,7 @@ def _why_unusual(run: ChaosSummary, newest_first: Mapping[Path, ChaosSummary]) -
 
 def _outweighs(older: ChaosSummary, newer: ChaosSummary) -> bool:
     """Whether an older outcome on the same cluster has worse news, or more of the same news."""
-    if mismatches(clusters_of_chaos(older), clusters_of_chaos(newer)):
+    if not has_same_cluster(clusters_of_chaos(older), clusters_of_chaos(newer)):
         return False
     (old,), (new,) = older.outcomes, newer.outcomes
     if _bad_news(old) != _bad_news(new):

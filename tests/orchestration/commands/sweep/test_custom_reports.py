@@ -13,7 +13,7 @@ import pytest
 from orchestration.analysis.links import same_links
 from orchestration.commands.advise import command as advise_command
 from orchestration.commands.advise import report as advise_report
-from orchestration.commands.advise.joining import workload_difference
+from orchestration.commands.advise.joining import why_other_workload
 from orchestration.commands.advise.selection import select
 from orchestration.commands.advise.stored import read_all
 from orchestration.commands.advise.summary import Conditions
@@ -416,7 +416,7 @@ def test_mix_of_pgbench_scripts_is_part_of_the_workload(tmp_path, scripts, is_sa
     mostly_reads = PGBENCH | {"scripts": ["tpcb-like", "select-only@9"]}
     base = read_run(write_run(tmp_path / "base", sweep(), mostly_reads))
     new = read_run(write_run(tmp_path / "new", sweep(), PGBENCH | {"scripts": scripts}))
-    differences = compare(base, new).differences, workload_difference(base, new)
+    differences = compare(base, new).differences, why_other_workload(base, new)
     assert [not difference for difference in differences] == [is_same, is_same]
 
 
