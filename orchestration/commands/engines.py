@@ -9,14 +9,15 @@ needs 0.3 ms of CPU time per request adds that to each. docs/reference/run-files
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from itertools import chain, groupby, pairwise
+from itertools import chain, combinations, pairwise
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from orchestration.analysis.links import same_links
+from orchestration.commands.conditions import can_reorder, implied_by_k, of_sweep
 from orchestration.commands.sweep.command import sweep_all
-from orchestration.config.limits import LOAD, format_duration
+from orchestration.config.limits import format_duration, format_quorums, parse_quorums
 from orchestration.config.links import followers_of
 from orchestration.config.scenario import expected_duration_s
 from orchestration.engines.base.programs import availability
@@ -53,25 +54,31 @@ from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import ABSENT, count, fixed, latency_decimals, ms, series
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
     from pathlib import Path
 
     from matplotlib.figure import Figure
 
     from orchestration.config.request import SweepRequest
-    from orchestration.runs.records import Run, TrialRow
+    from orchestration.runs.records import Run
 
 
 FOLDER = "engines"
 DEFAULT_FOLLOWERS = 2
+# The conditions that may differ: what belongs to an engine or its cluster, and which trials are
+# run. The page shows each acknowledgment level, because the engines have no level in common.
+FREE = frozenset(
+    {"engine", "engine_version", "ack", "cluster", "replica_names", "quorum_command"}
+    | {"quorums", "trials"}
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EnginesOptions:
     """Which engines to sweep, and how.
 
-    If ``engines`` is None, these are all that can start here. Options that an engine does not have
-    are omitted for it.
+    If ``engines`` is None, these are all that can start here. Options that an engine cannot take
+    are adapted for it, and `adaptations` says how.
     """
 
     request: SweepRequest
@@ -89,7 +96,7 @@ class EnginesOptions:
                 raise UsageError(f"Cannot start {name} on this machine. {why}")
             if not why:
                 requests[engine.name] = self.sweep_of(engine.name)
-        return requests
+        return _with_one_delay_model(requests)
 
     def sweep_of(self, name: str) -> SweepRequest:
         """The sweep adapted to the engine: by sizes if k cannot be chosen."""
@@ -99,7 +106,10 @@ class EnginesOptions:
         cluster = replace(cluster, engine=engine.name, followers=followers)
         if engine.axis == "size":
             largest = min(followers + 1, engine.largest_size or followers + 1)
-            sizes = ",".join(str(size) for size in range(1, largest + 1, 2))
+            possible = range((largest + 1) // 2)  # a cluster of 2k + 1 members waits for k
+            wanted = parse_quorums(cluster.quorums or "all", cluster.quorums_name, followers)
+            ks = [k for k in possible if k in wanted] or possible
+            sizes = ",".join(str(2 * k + 1) for k in ks)
             cluster = replace(cluster, followers=None, quorums=None, sizes=sizes)
         elif cluster.quorums is None:
             cluster = replace(cluster, quorums=f"0-{engine.quorums(followers)[-1]}")
@@ -110,12 +120,57 @@ class EnginesOptions:
             cluster = replace(cluster, links=cluster.links or same_links(1, NO_DELAY_MS))
         return replace(self.request, cluster=cluster, out=self.out / FOLDER, seed=self.seed)
 
+    def adaptations(self, sweeps: Mapping[str, SweepRequest]) -> Iterator[str]:
+        """Yield a sentence for each option that a sweep does not follow."""
+        asked = self.request.cluster
+        followers = followers_of(asked.links, asked.followers, DEFAULT_FOLLOWERS)
+        for name, sweep in sweeps.items():
+            cluster = sweep.cluster
+            if cluster.sizes:
+                sizes = cluster.selected_sizes
+                ks = tuple(size // 2 for size in sizes)
+                unmet = []
+                if asked.quorums and asked.quorums != "all":
+                    wanted = parse_quorums(asked.quorums, asked.quorums_name, followers)
+                    unmet += [f"--k {asked.quorums}"] if wanted != ks else []
+                if followers != sizes[-1] - 1:
+                    unmet.append(count(followers, "follower"))
+                if unmet:
+                    yield (
+                        f"{name} always waits for a majority, so it is measured at "
+                        f"k={format_quorums(ks)}, with a cluster size of "
+                        f"{series(map(str, sizes))}, instead of with {series(unmet)}."
+                    )
+            if asked.links and not cluster.links:
+                why = "a list of delays does not fit clusters of several sizes"
+                if find(name).delay_ms is None:
+                    why = "it does not support link delays"
+                yield f"--delay is ignored for {name}, because {why}."
+            if cluster.delay_model and cluster.delay_model != asked.delay_model:
+                yield (
+                    f"{name} uses the delay model {cluster.delay_model}, like the other engines, "
+                    "so that no write overtakes another."
+                )
+
+
+def _with_one_delay_model(sweeps: Mapping[str, SweepRequest]) -> dict[str, SweepRequest]:
+    """Keep writes in order on all engines if one must, because overtaking lowers latency."""
+    delayed = [name for name, sweep in sweeps.items() if can_reorder(sweep.cluster.links or ())]
+    adapted = dict(sweeps)
+    if any(find(name).delay_models == ("fifo",) for name in delayed):
+        for name in delayed:
+            if "fifo" in find(name).delay_models[1:]:
+                cluster = replace(sweeps[name].cluster, delay_model="fifo")
+                adapted[name] = replace(sweeps[name], cluster=cluster)
+    return adapted
+
 
 def dry_run(options: EnginesOptions, *, is_json: bool) -> int:
     """Print what would be swept and for how long; start nothing."""
-    sweeps = options.sweeps().items()
-    scenarios = {name: resolve(request, fresh_seed=0) for name, request in sweeps}
-    for sentence in dict.fromkeys(chain(*map(foreseen, scenarios.values()))):
+    sweeps = options.sweeps()
+    scenarios = {name: resolve(request, fresh_seed=0) for name, request in sweeps.items()}
+    sentences = chain(options.adaptations(sweeps), *map(foreseen, scenarios.values()))
+    for sentence in dict.fromkeys(sentences):
         print_problem(sentence)
     times_s = {name: expected_duration_s(scenario) for name, scenario in scenarios.items()}
     total_s = sum(times_s.values())
@@ -138,6 +193,8 @@ def run(options: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
     sweeps = options.sweeps()
     # This also refuses options that a later engine cannot take, before any is measured.
     scenarios = [resolve(request, fresh_seed=0) for request in sweeps.values()]
+    for sentence in options.adaptations(sweeps):
+        print_problem(sentence)
     if not is_quiet:
         print_note(
             announcement(count(len(sweeps), "engine"), sum(map(expected_duration_s, scenarios)))
@@ -164,7 +221,7 @@ def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool
         if not run.rows
     )
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
-    page = document(comparison, _footnote(runs))
+    page = document(comparison, _footnote(runs, comparison))
     report_page(out / FOLDER, "engines.json", comparison, page, output)
     if mismatches := _mismatches(all_runs):
         print_problem(*mismatches)
@@ -175,13 +232,14 @@ def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool
     return ExitCode.OK
 
 
-def _footnote(runs: Sequence[Run]) -> str:
-    """The conditions of the first run; the others differ in their engine."""
+def _footnote(runs: Sequence[Run], comparison: EngineComparison) -> str:
+    """The conditions of the first run, which stand for all unless they differ."""
     first = runs[0]
     load = f"{wording.load(first.rows[0])}, {wording.trials(first.rows)}"
     delays = wording.delays(first.rows[0])
     machine = wording.machine_line(first.manifest.machine)
-    return f"Measured with {delays}. {load}.\n{machine}"
+    opening = "The first run was measured" if comparison.differences else "Measured"
+    return f"{opening} with {delays}. {load}.\n{machine}"
 
 
 # --------------------------------------------------------------------------------------------------
@@ -229,8 +287,9 @@ class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
         measured: one per engine and k.
         orders: by k, pairs of engines from the fastest to the slowest.
         promises: by engine, the guarantee that its documentation gives.
-        warnings: sentences on settings that favor an engine, on replicas, link delays, workloads or
-            machines that differ, and on runs that are incomplete or left out.
+        differences: the conditions that differ between the runs.
+        warnings: sentences on settings that favor an engine, on replicas or conditions that differ,
+            and on runs that are incomplete or left out.
     """
 
     schema: int = SCHEMA
@@ -239,6 +298,7 @@ class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
     measured: list[Measured]
     orders: dict[int, list[Step]]
     promises: dict[str, str]
+    differences: list[str] = []
     warnings: list[str] = []
 
 
@@ -246,9 +306,14 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
     measured: list[Measured] = []
     for run in runs:
         taken = {result.engine for result in measured}
-        measured += [_with_unique_name(result, taken) for result in _measured(run)]
+        measured += [
+            msgspec.structs.replace(result, engine=_unique_name(result.engine, taken))
+            for result in _measured(run)
+        ]
     ks = sorted({result.configuration.k for result in measured})
     engines = {run.manifest.engine: known(run.manifest.cluster.engine) for run in runs}
+    differences = _differences(runs)
+    unequal = f"The runs are not comparable, because they differ in {'; '.join(differences)}."
     return EngineComparison(
         runs=[run.manifest.run for run in runs],
         loads=list(dict.fromkeys(load(row) for run in runs for row in run.rows)),
@@ -259,9 +324,11 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
         promises={
             name: engine.promise for name, engine in engines.items() if engine and engine.promise
         },
+        differences=differences,
         warnings=[
             *_mismatches(runs),
-            *_unequal_conditions(runs),
+            *([unequal] if differences else []),
+            *_mixed_loads(runs),
             *(
                 f"{literal(run.manifest.cluster.engine)}: {wording.missing(run, '')}"
                 for run in runs
@@ -278,29 +345,32 @@ def _mismatches(runs: Sequence[Run]) -> list[str]:
     return [f"The replicas differ on {series(names)}."] if names else []
 
 
-def _unequal_conditions(runs: Sequence[Run]) -> list[str]:
-    """Return a warning if something besides the engine and the load can explain a difference."""
-    scenarios = [run.manifest.scenario for run in runs]
-    settings = ({str(each[name]) for each in scenarios if name in each} for name in LOAD)
-    conditions: dict[str, Collection[object]] = {
-        "link delays": {_delays(row) for run in runs for row in run.rows if row.followers},
-        "workloads": max({wording.workload(run.manifest) for run in runs}, *settings, key=len),
-        "machines": {run.manifest.machine.get("machine_id") for run in runs} - {None, ""},
-    }
-    names = [name for name, values in conditions.items() if len(values) > 1]
-    return [f"The runs are not comparable: their {series(names)} differ."] if names else []
+def _differences(runs: Sequence[Run]) -> list[str]:
+    """Return a phrase for each condition that differs, about the first two runs that show it."""
+    by_name: dict[str, Run] = {}
+    for run in runs:
+        by_name[_unique_name(run.manifest.cluster.engine, by_name)] = run
+    conditions = {name: of_sweep(run) for name, run in by_name.items()}
+    phrases: dict[str, str] = {}
+    for one, other in combinations(by_name, 2):
+        free = FREE | implied_by_k(by_name[one], by_name[other])
+        for difference in conditions[one].differences(conditions[other], free):
+            phrase = difference.describe(f"on {literal(one)}", f"on {literal(other)}")
+            phrases.setdefault(difference.label, phrase)
+    return [*phrases.values()]
 
 
-def _delays(row: TrialRow) -> object:
-    """Return the delays of each link if they differ, and otherwise their common range."""
-    links = sorted((link.delay_ms, link.ack_ms) for link in row.links)
-    return tuple(links) if len({*links}) > 1 else row.delay_ms or NO_DELAY_MS
+def _mixed_loads(runs: Sequence[Run]) -> Iterator[str]:
+    """A search has several loads, whose latencies would pass for those of one."""
+    for run in runs:
+        if len(loads := dict.fromkeys(map(load, run.rows))) > 1:
+            yield f"The run {literal(run.manifest.run)} has several loads: {series(loads)}."
 
 
-def _with_unique_name(result: Measured, taken: Collection[str]) -> Measured:
+def _unique_name(engine: str, taken: Collection[str]) -> str:
     """Number the engine if an earlier run has its name: "valkey (2)"."""
-    names = [result.engine, *(f"{result.engine} ({number})" for number in range(2, len(taken) + 3))]
-    return msgspec.structs.replace(result, engine=next(name for name in names if name not in taken))
+    names = [engine, *(f"{engine} ({number})" for number in range(2, len(taken) + 3))]
+    return next(name for name in names if name not in taken)
 
 
 def _measured(run: Run) -> list[Measured]:
@@ -355,48 +425,61 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 # A comparison of engines in sentences.
 
 WITHOUT_DIFFERENCE = {
-    "none": "k has no measurable effect on median latency",
-    "noisy": "the trials are too noisy to tell what k adds",
-    "untested": "there are too few valid trials to tell what k adds",
+    "none": "{step} has no measurable effect on median latency",
+    "noisy": "the trials are too noisy to tell what {step} adds",
+    "untested": "there are too few valid trials to tell what {step} adds",
 }
 NOT_SIGNIFICANT = "\N{ALMOST EQUAL TO}"
 
 
 def sentence(comparison: EngineComparison) -> str:
-    """Return the least and the most that an engine adds from its smallest k to the next."""
-    steps = _first_steps(comparison.measured)
-    effects = {name: latency_effect(configuration, "p50") for name, configuration in steps.items()}
-    rest = [
-        f"On {series(engines)}, {clause}."
-        for kind, clause in WITHOUT_DIFFERENCE.items()
-        if (engines := [engine for engine, effect in effects.items() if effect == kind])
+    """Return what each engine adds from its smallest k to the next.
+
+    Only engines that were measured at the same two k share a sentence.
+    """
+    added: dict[str, dict[str, Configuration]] = {}
+    without: dict[str, list[str]] = {}
+    for name, configuration in _first_steps(comparison.measured).items():
+        cost, effect = configuration.cost_ms, latency_effect(configuration, "p50")
+        step = f"raising k from {cost.against} to {configuration.k}" if cost else "k"
+        if effect in WITHOUT_DIFFERENCE:
+            without.setdefault(WITHOUT_DIFFERENCE[effect].format(step=step), []).append(name)
+        elif cost:
+            if (cost.against, configuration.k) == (0, 1):
+                step = "waiting for one replica (k=1)"
+            added.setdefault(step, {})[name] = configuration
+    sentences = [
+        f"{step.capitalize()} increases median latency by {_amounts(configurations)}."
+        for step, configurations in added.items()
     ]
-    added = sorted(
-        (configuration.cost_ms.p50 or 0.0, name, (configuration.cost_ms.against, configuration.k))
-        for name, configuration in steps.items()
-        if configuration.cost_ms and effects[name] not in WITHOUT_DIFFERENCE
+    sentences += [f"On {series(names)}, {clause}." for clause, names in without.items()]
+    if comparison.differences:
+        sentences.append("The runs had different conditions.")
+    return " ".join(sentences)
+
+
+def _amounts(configurations: Mapping[str, Configuration]) -> str:
+    """Return the least and the most that an engine adds, with their levels if those differ."""
+    costs = sorted(
+        (configuration.cost_ms.p50 or 0.0, name, configuration.ack)
+        for name, configuration in configurations.items()
+        if configuration.cost_ms
     )
-    if not added:
-        return " ".join(rest)
-    ends = dict.fromkeys(f"{ms(cost)} on {name}" for cost, name, _ in (added[0], added[-1]))
-    step, *others = {step for _, _, step in added}
-    subject = f"Raising k from {step[0]} to {step[1]}"
-    if others:
-        subject = "Raising k by one step"
-    elif step == (0, 1):
-        subject = "Waiting for one replica (k=1)"
-    amounts = series(ends)
-    if len(ends) > 1:
-        amounts = f"between {amounts}"
-    return " ".join([f"{subject} increases median latency by {amounts}.", *rest])
+    ends = dict.fromkeys((costs[0], costs[-1]))
+    has_one_level = len({ack for _, _, ack in ends}) == 1
+    amounts = series(
+        f"{ms(cost)} on {name}" if has_one_level or ack in name else f"{ms(cost)} on {name} ({ack})"
+        for cost, name, ack in ends
+    )
+    return f"between {amounts}" if len(ends) > 1 else amounts
 
 
 def _first_steps(measured: Sequence[Measured]) -> dict[str, Configuration]:
     """Return each engine's second smallest k, or its only one."""
-    return {
-        name: [result.configuration for result in results][:2][-1]
-        for name, results in groupby(measured, key=lambda result: result.engine)
-    }
+    by_engine: dict[str, list[Configuration]] = {}
+    for result in measured:
+        by_engine.setdefault(result.engine, []).append(result.configuration)
+    return {name: configurations[:2][-1] for name, configurations in by_engine.items()}
 
 
 def _decimals(measured: Sequence[Measured]) -> int:
@@ -435,9 +518,6 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
     warnings += cautions(
         (result.engine, result.configuration.shown_ms.get("p50")) for result in measured
     )
-    if len(comparison.loads) > 1:
-        loads = series(comparison.loads)
-        warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))
     at_largest_k = {result.engine: result for result in measured}.values()
     is_valid = not warnings and all(result.configuration.response_ms.p50 for result in measured)
     return Document(

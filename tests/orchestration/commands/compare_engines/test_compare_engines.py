@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace as changed
@@ -137,23 +138,24 @@ def test_two_runs_of_an_engine_stand_apart(make_run):
         "valkey", "valkey (2)", "valkey (3)",
     ]  # fmt: skip
     (warning,) = document(comparison).warnings
-    assert "7 requests/s" in warning.cause
+    assert "7 per second on valkey (2)" in warning.cause
     assert not document(compare_engines([run, run])).warnings
 
 
 @pytest.mark.parametrize(
     ("delay_ms", "manifest", "condition"),
     [
-        ((0.0, 5.0), {}, "link delays"),
-        ((0.0, 100.0), {"scenario": {"workload": "mixed"}}, "workloads"),
-        ((0.0, 100.0), {"machine": {"machine_id": "another"}}, "machines"),
+        ((0.0, 5.0), {}, "link delay"),
+        ((0.0, 100.0), {"scenario": {"workload": "mixed"}}, "workload"),
+        ((0.0, 100.0), {"machine": {"machine_id": "another"}}, "machine ID"),
     ],
 )
 def test_runs_under_other_conditions_are_not_comparable(make_run, delay_ms, manifest, condition):
     first = make_run(simulated.sweep([0, 1]), engine="valkey")
     other = make_run(simulated.sweep([0, 1], delay_ms=delay_ms), engine="redis", **manifest)
     comparison = compare_engines([first, other])
-    assert comparison.warnings == [f"The runs are not comparable: their {condition} differ."]
+    (warning,) = comparison.warnings
+    assert warning.startswith(f"The runs are not comparable, because they differ in {condition}: ")
     assert document(comparison).judgements[-1].tone == "doubtful"
 
 
@@ -163,21 +165,21 @@ def test_settings_of_the_workload_are_compared_where_runs_have_them(make_run):
         for scenario in ({"value_bytes": [9, 9]}, {"value_bytes": [9_000, 9_000]}, {})
     )
     assert not compare_engines([small, old]).warnings
-    assert compare_engines([small, large]).warnings == [
-        "The runs are not comparable: their workloads differ."
+    assert compare_engines([small, large]).differences == [
+        "value size: 9 bytes on valkey, 9,000 bytes on valkey (2)"
     ]
 
 
 def test_links_are_compared_one_by_one(make_run):
     run = make_run(simulated.sweep([0, 1]), engine="valkey")
 
-    def warnings(links):
+    def differences(links):
         other = changed(run, rows=[changed(row, links=links) for row in run.rows])
-        return compare_engines([run, other]).warnings
+        return compare_engines([run, other]).differences
 
-    assert not warnings(same_links(2, (0.0, 100.0)))
-    assert warnings((*same_links(1, (0.0, 0.0)), *same_links(1, (100.0, 100.0)))) == [
-        "The runs are not comparable: their link delays differ."
+    assert not differences(same_links(2, (0.0, 100.0)))
+    assert differences((*same_links(1, (0.0, 0.0)), *same_links(1, (100.0, 100.0)))) == [
+        "link delay of follower 1: 0 to 100 ms on valkey, 0 ms on valkey (2)"
     ]
 
 
@@ -185,6 +187,7 @@ def test_all_loads_of_a_search_are_named(make_run):
     run = make_run(simulated.sweep([1]), engine="valkey")
     search = changed(run, rows=[*run.rows, *(changed(row, rate=7.0) for row in run.rows)])
     assert compare_engines([search]).loads == ["100 requests/s", "7 requests/s"]
+    assert "several loads" in compare_engines([search]).warnings[0]
 
 
 @pytest.mark.usefixtures("no_charts")
@@ -299,3 +302,90 @@ def test_engine_that_cannot_start_here_is_refused_if_it_was_named(tmp_path, monk
     with pytest.raises(UsageError, match=r"Cannot start etcd on this machine\. .*its-package"):
         named.sweeps()
     assert "etcd" not in replace(named, engines=None).sweeps()
+
+
+def test_changed_workload_file_is_named(make_run):
+    first, second = (
+        make_run(
+            simulated.sweep([0, 1]),
+            engine="postgres",
+            scenario={"custom": {"kind": "pgbench", "path": "/srv/order.sql", "digest": digest}},
+        )
+        for digest in ("a" * 64, "b" * 64)
+    )
+    (warning,) = compare_engines([first, second]).warnings
+    assert "contents of the workload file" in warning
+
+
+def test_number_of_followers_is_named_also_in_the_headline(make_run):
+    runs = [make_run(simulated.sweep([0, 1], n=n), followers=n) for n in (1, 3)]
+    page = document(compare_engines(runs))
+    (warning,) = page.warnings
+    assert "number of followers: 1 on kv, 3 on kv (2)" in warning.cause
+    assert "different conditions" in page.sentence
+
+
+def test_headline_keeps_unequal_steps_apart(make_run):
+    runs = [make_run(simulated.sweep(ks)) for ks in ([0, 1], [0, 4])]
+    assert re.fullmatch(
+        r"Waiting for one replica \(k=1\) increases median latency by \S+ ms on kv\. "
+        r"Raising k from 0 to 4 increases median latency by \S+ ms on kv \(2\)\.",
+        engines_results.sentence(compare_engines(runs)),
+    )
+
+
+def test_headline_names_unequal_acknowledgment_levels(make_run):
+    rows = simulated.sweep([0, 1])
+    runs = [make_run(rows, engine="valkey"), make_run(rows, engine="etcd", ack="fsync")]
+    sentence = engines_results.sentence(compare_engines(runs))
+    assert "on valkey (memory)" in sentence
+    assert "on etcd (fsync)" in sentence
+
+
+def test_headline_denies_an_effect_only_for_the_step_that_it_tested(make_run):
+    """A near follower makes k=1 free, while k=2 waits for a far one."""
+    rows = [*simulated.sweep([0, 1], delay_ms=(0.0, 0.0)), *simulated.sweep([2])]
+    sentence = engines_results.sentence(compare_engines([make_run(rows)]))
+    assert "raising k from 0 to 1" in sentence
+
+
+def planned(tmp_path, capsys, engines, **options):
+    """Return the scenarios of a dry run, and what it says about them."""
+    request = sweep_request(**options)
+    options = EnginesOptions(request=request, engines=engines, seed=1, out=tmp_path)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(engines_results, "availability", lambda _: SimpleNamespace(why_not=""))
+        engines_results.dry_run(options, is_json=True)
+    out, err = capsys.readouterr()
+    return json.loads(out)["scenarios"], " ".join(err.split())
+
+
+@pytest.mark.usefixtures("as_if_installed")
+@pytest.mark.parametrize(
+    ("engine", "options", "quorums", "named"),
+    [
+        ("nats", {}, [0, 1], ""),
+        ("nats", {"followers": 4, "quorums": "2"}, [2], ""),
+        ("etcd", {"followers": 4, "quorums": "all"}, [0, 1, 2], ""),
+        ("etcd", {"followers": 4, "quorums": "2-3"}, [2], "--k 2-3"),
+        ("etcd", {"quorums": "2"}, [0, 1], "--k 2"),
+        ("etcd", {"followers": 3}, [0, 1], "3 followers"),
+        ("nats", {"followers": 6}, [0, 1, 2], "6 followers"),
+        ("etcd", {"links": same_links(2, (5.0, 5.0))}, [0, 1], "--delay"),
+    ],
+)
+def test_option_is_applied_or_named(tmp_path, capsys, engine, options, quorums, named):
+    scenarios, said = planned(tmp_path, capsys, (engine,), **options)
+    assert scenarios[engine]["quorums"] == quorums
+    assert named in said if named else engine not in said
+
+
+@pytest.mark.usefixtures("as_if_installed")
+def test_engines_get_one_delay_model(tmp_path, capsys):
+    links = same_links(1, (0.0, 20.0))
+    scenarios, said = planned(tmp_path, capsys, ("kv", "postgres"), links=links)
+    assert {scenario["delay_model"] for scenario in scenarios.values()} == {"fifo"}
+    assert "fifo" in said
+    scenarios, said = planned(tmp_path, capsys, ("kv",), links=links)
+    assert scenarios["kv"]["delay_model"] == "independent"
+    assert "fifo" not in said
