@@ -232,6 +232,7 @@ def of_sweep(run: Run) -> RunConditions:
     conditions = replace(_of_settings(manifest), **_machine(manifest))
     if run.rows:
         row = max(run.rows, key=lambda row: row.followers)
+        rates = sorted({row.rate for row in run.rows if row.rate is not None})
         spec = replace(
             spec,
             followers=row.followers,
@@ -241,9 +242,7 @@ def of_sweep(run: Run) -> RunConditions:
         conditions = replace(
             conditions,
             operation=None if row.is_custom else row.operation,
-            rate_per_s=value_text(
-                "rate_per_s", sorted({row.rate for row in run.rows if row.rate is not None})
-            ),
+            rate_per_s=series(value_text("rate_per_s", rate) for rate in rates) or "none",
             users=value_text("users", row.users),
             duration_s=value_text("duration_s", row.duration_s or None),
             warmup_s=value_text("warmup_s", row.warmup_s),
