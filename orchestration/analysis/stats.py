@@ -97,7 +97,7 @@ def half_width(standard_error: float, freedom: float, confidence: float = CONFID
     return float(stdtrit(freedom, (1 + confidence) / 2)) * standard_error
 
 
-def least_share(count: int, total: int) -> float:
+def least_share(count: int, total: int, confidence: float = CONFIDENCE) -> float:
     """Return the 95% lower confidence bound of a probability, given `count` events in `total`.
 
     The one-sided bound of Clopper and Pearson (1934), exact for independent events: one error in 40
@@ -107,7 +107,7 @@ def least_share(count: int, total: int) -> float:
         return 0.0
     from scipy.special import betaincinv  # noqa: PLC0415 -- 0.4 s that only analysis should pay
 
-    return float(betaincinv(count, total - count + 1, 1 - CONFIDENCE))
+    return float(betaincinv(count, total - count + 1, 1 - confidence))
 
 
 def greatest_share(count: int, total: int) -> float:

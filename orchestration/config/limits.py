@@ -153,7 +153,8 @@ VALUE_BYTES = _span(
     "64:1024",
 )
 FAILURES = real(0.001, 100_000.0, "per year")
-KILLS = whole(1, 100_000)
+MOST_KILLS_PER_K = 100_000
+KILLS = whole(1, MOST_KILLS_PER_K)
 SEARCH_STEPS = whole(1, 1_000_000_000)
 # Locust's own --seed and numpy's both take 32 bits.
 SEED = whole(0, 2**32 - 1)

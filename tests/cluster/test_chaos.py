@@ -64,7 +64,7 @@ def test_leaders_that_crash_or_are_partitioned_lose_no_acknowledged_write(tool, 
     (goods,) = told["goods"]
     assert (goods["faults"], goods["losing"], goods["lost"]) == (2, 0, 0)
     assert goods["survived"] + goods["vanished"] > 0  # of the writes under way
-    assert goods["losing_share_at_most"] == pytest.approx(0.776, abs=0.001)
+    assert goods["losing_share_at_most"] == pytest.approx(0.95)  # one fault of each type
     assert set(goods["outages"]) == {"crash", "isolate"}
     assert goods["history"] == "valid"
     (history,) = run_folder(tmp_path).glob("histories/*")

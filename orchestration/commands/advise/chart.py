@@ -16,8 +16,10 @@ from orchestration.commands.advise.tables import (
     losing_failovers,
     metric_of,
 )
+from orchestration.commands.chaos.results import bound_in_words
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, VERMILLION
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import (
     count,
 )
@@ -63,7 +65,7 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
         loss.set(title="Failovers with\ndata loss", xlim=(0, 1.7), xticks=[])
         loss.invert_yaxis()
         for row, option in enumerate(options):
-            _draw_loss(loss, row, option, "local\n" if option.engine in advice.existing else "")
+            _draw_loss(loss, row, option, "local: " if option.engine in advice.existing else "")
             if option in advice.recommended_options:
                 latency.get_yticklabels()[row].set(weight="bold", color=BLUE, size=15)
         for axes in (latency, loss):
@@ -88,6 +90,8 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
     elif (outcome := option.outcome) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
         label = prefix + label
+        if option.k and (bound := bound_in_words(outcome, recorded_engine(option.engine))):
+            label += f"\n{bound}"
     axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
     bar = axes.barh(row, losing, height=0.6, color=VERMILLION)
     axes.bar_label(bar, [label], padding=4, size=13)

@@ -82,7 +82,7 @@ def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
         yield Status.UNPROTECTED_AFTERWARD
     if not option.is_tested:
         yield Status.UNTESTED
-    is_enough = advice.conditions.requirements or option.is_loss_bound_tight
+    is_enough = advice.conditions.requirements or facts.is_loss_bound_tight
     if option.answer != MET or not is_enough:
         yield Status.FEW_FAILOVERS
 

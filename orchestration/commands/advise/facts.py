@@ -4,13 +4,16 @@ For example, "a failover lowered k" has no interval. Decisions read these facts 
 observations, and never the results of a run.
 """
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from orchestration.commands.advise.cost import is_cost_known
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import Advice, Option
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.findings.waiting import Doubt, doubt_about_wait
+
+# It takes 53 failovers of each type without data loss; 10 bound its probability at only 26%.
+TIGHT_LOSS_BOUND: Final = 0.055
 
 
 class Coverage(NamedTuple):
@@ -38,6 +41,7 @@ class Facts(NamedTuple):
     Attributes:
         is_measured: whether a sweep, an estimate or a drill has this k.
         has_too_few_faults: whether most faults of chaos came when no write could be lost.
+        is_loss_bound_tight: whether chaos bounds the risk of every type of fault closely enough.
         has_lost_after_failover: whether a failover ended this k, and a later one then lost writes.
         has_skipped_loss: whether a skipped run lost writes, at any k.
         is_recovered: whether the application recovered in every drill and rehearsal, at any k.
@@ -48,6 +52,7 @@ class Facts(NamedTuple):
     is_cost_known: bool
     blocks_commits: bool
     has_too_few_faults: bool
+    is_loss_bound_tight: bool
     problem: Problem | None
     is_lowered_by_failover: bool
     has_lost_after_failover: bool
@@ -65,11 +70,13 @@ def coverage_of(subject: Subject) -> Coverage:
 
 
 def facts_of(option: Option, advice: Advice) -> Facts:
+    bound = option.outcome.loss_bound if option.outcome else None
     return Facts(
         is_measured=bool(option.latency or option.estimated or option.drills),
         is_cost_known=is_cost_known(option, advice),
         blocks_commits=option.estimated is not None and option.estimated.hangs,
         has_too_few_faults=option.outcome is not None and option.outcome.has_too_few_faults,
+        is_loss_bound_tight=bound is not None and bound.most <= TIGHT_LOSS_BOUND,
         problem=_problem_of(option.outcome),
         is_lowered_by_failover=any(drill.lowers_k for drill in option.drills),
         has_lost_after_failover=any(drill.lost_at_lower_k for drill in option.drills),

@@ -10,13 +10,14 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise import drills, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
 from orchestration.commands.advise.evidence import DOWNTIME, Ending, of_quantity
+from orchestration.commands.advise.facts import TIGHT_LOSS_BOUND, facts_of
 from orchestration.commands.advise.policy import (
     is_measured_differently,
     last_seen_setting,
     option_with_same_cost,
     policy_of,
 )
-from orchestration.commands.advise.reasons import figure_in_words, resume_command
+from orchestration.commands.advise.reasons import figure_in_words, how_to_bound
 from orchestration.commands.advise.requirements import tested_figure
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.chaos.results import failovers_with_loss
@@ -27,7 +28,7 @@ from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, ms, seconds, series
+from orchestration.text import count, ms, seconds, series, share
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -310,5 +311,6 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
     ]
     yield f"The runs did not cover {'; '.join(gaps)}."
     yield "`chaos` ran on one machine, with single writes and injected link delays."
-    if option.k and not option.is_loss_bound_tight:
-        yield f"To test more failovers, run {resume_command(option.folder, 60)}."
+    if option.k and not option.outcome.lost and not facts_of(option, advice).is_loss_bound_tight:
+        bound = share(TIGHT_LOSS_BOUND)
+        yield f"Bounding the risk of loss at {bound} {how_to_bound(option, TIGHT_LOSS_BOUND)}."

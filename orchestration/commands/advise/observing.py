@@ -11,7 +11,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval
-from orchestration.analysis.stats import least_share
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
@@ -29,6 +28,7 @@ from orchestration.commands.advise.evidence import (
 )
 from orchestration.commands.advise.stored import Drill
 from orchestration.commands.chaos.results import QuorumOutcome, further_failures
+from orchestration.commands.chaos.risk import least_loss
 from orchestration.commands.drill import protection
 from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.drill.verdict import interval_of
@@ -86,14 +86,13 @@ def of_chaos(
         failovers=outcome.faults,
         losing=outcome.losing,
     )
-    if outcome.losing_share_at_most is None:
+    if not outcome.faults:
         return
-    # Any failure may lose writes: at k=0 that depends on the user's network, and at other k some
-    # writes were lost without a known fault.
-    greatest = 1.0 if outcome.k == 0 or outcome.unattributed else outcome.losing_share_at_most
+    # Every failure may be of the worst type. At k=0, the user's network decides if it loses writes.
+    greatest = outcome.loss_bound.most if outcome.k and outcome.loss_bound else 1.0
     yield observe(
         quantity=LOSS_EVENTS,
-        least=failures_per_year * least_share(outcome.losing, outcome.faults),
+        least=failures_per_year * least_loss(outcome.by_fault),
         most=failures_per_year * greatest,
     )
     further = outcome.further_losses

@@ -9,7 +9,6 @@ from typing import Final, cast
 
 from msgspec.structs import replace
 
-from orchestration.analysis.stats import CONFIDENCE
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
@@ -26,13 +25,16 @@ from orchestration.commands.advise.evidence import (
 from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.policy import k_with_same_cost, option_with_same_cost
 from orchestration.commands.advise.summary import Advice, Option, Sustained
-from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.commands.chaos.results import QuorumOutcome, fault_name
+from orchestration.commands.chaos.risk import failovers_needed, kills_needed, with_margin
 from orchestration.commands.drill import sentences
 from orchestration.commands.saturate.results import rate_in_words
+from orchestration.config.limits import MOST_KILLS_PER_K
 from orchestration.config.requirements import Requirement
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
-from orchestration.text import count, estimated, fixed, latency_decimals, seconds_span, span
+from orchestration.runs.engines import recorded_engine
+from orchestration.text import count, estimated, fixed, latency_decimals, seconds_span, series, span
 
 K0_RISK: Final = "any failover can lose data, depending on replication lag"
 
@@ -73,9 +75,10 @@ class Reasons:
 
     def too_few_failovers(self, missing: int) -> str:
         outcome = cast("QuorumOutcome", self._option.outcome)
+        kills = with_margin(missing, outcome.counted_share)
         return (
             f"no write was lost, but the test had only {count(outcome.faults, 'failover')}; "
-            f"add more with {resume_command(self._option.folder, _kills_for(missing, outcome))}"
+            f"add more with {resume_command(self._option.folder, kills)}"
         )
 
     @property
@@ -123,15 +126,13 @@ class Reasons:
         elif figure.endings == {Ending.SAME_SERVER}:
             yield "no drill caused a failover"
         elif quantity == LOSS_EVENTS and outcome:
-            needed = _faults_needed(requirement.limit, self._advice.conditions.failures_per_year)
+            per_year = self._advice.conditions.failures_per_year
             if outcome.has_too_few_faults:
                 yield next_runs.for_failovers(option.k)
             elif option.k == 0:
                 yield f"at k=0 {K0_RISK}"
-            elif (missing_failovers := needed - outcome.faults) > 0 and not outcome.losing:
-                failovers = count(missing_failovers, "more failover")
-                command = resume_command(option.folder, _kills_for(missing_failovers, outcome))
-                yield (f"{failovers} without data loss would meet it, so run {command}")
+            elif not outcome.lost and requirement.is_met_by(0) and 0 < requirement.limit < per_year:
+                yield f"meeting the limit {how_to_bound(option, requirement.limit / per_year)}"
 
 
 def _describe_rate(sustained: Sustained, figure: Figure) -> str:
@@ -148,13 +149,15 @@ def resume_command(folder: str, failovers: int) -> str:
     return code(f"quorumeter chaos --resume {folder} --kills {failovers}")
 
 
-def _kills_for(failovers: int, outcome: QuorumOutcome) -> int:
-    """Return how many faults give so many that count, with a margin of two standard deviations."""
-    share = outcome.counted_share
-    return math.ceil((failovers + 2 * math.sqrt(failovers * (1 - share))) / share)
-
-
-def _faults_needed(limit: float, failures_per_year: float) -> int:
-    """Return how many failovers without data loss bound the yearly loss events at ``limit``."""
-    share = limit / failures_per_year if failures_per_year else 1.0
-    return math.ceil(math.log(1 - CONFIDENCE) / math.log(1 - share)) if 0 < share < 1 else 0
+def how_to_bound(option: Option, probability: float) -> str:
+    """Return what it takes to lower the bound of a chaos run that lost nothing: "requires ..."."""
+    outcome = cast("QuorumOutcome", option.outcome)
+    failovers = failovers_needed(probability)
+    text = f"requires {count(failovers, 'failover')} without data loss per type of fault"
+    if uncounted := [fault for fault, counts in outcome.by_fault.items() if not counts.faults]:
+        names = (fault_name(fault, recorded_engine(option.engine)) for fault in uncounted)
+        return f"{text}, but no {series(names, 'or')} was counted; try a higher `--rate` in `chaos`"
+    kills = kills_needed(failovers, outcome.by_fault, outcome.rotation)
+    if 0 < kills <= MOST_KILLS_PER_K:
+        text += f", so run {resume_command(option.folder, kills)}"
+    return text

@@ -54,8 +54,8 @@ EXAMPLE: Final = f"p99<80ms and {LOSS_EVENTS}<0.1"
 MEASURED: Final = Measured(
     (*LATENCIES, RATE, *DOWNTIMES, LOST, LOSS_EVENTS, FURTHER_LOSSES), EXAMPLE
 )
-# Nine failovers without data loss bound its probability at 30%, with 95% confidence. A chaos run
-# has 10 by default, and counts as unfinished with fewer than this.
+# A chaos run has 10 failovers by default, and counts as unfinished with fewer than this, of all
+# types together. So few only test the guarantee; they give no useful bound on the risk of loss.
 MIN_CHAOS_FAILOVERS: Final = 9
 LOST_IN_DRILL: Final = "a drill lost acknowledged writes"
 BELOW_MAJORITY: Final = "less than a majority, so an election can roll such writes back"

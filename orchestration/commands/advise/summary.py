@@ -5,7 +5,6 @@ from typing import Final, Literal
 
 import msgspec
 
-from orchestration.analysis.stats import greatest_share
 from orchestration.commands.advise.evidence import (
     LOST,
     Figure,
@@ -28,8 +27,6 @@ Answer = Literal["met", "missed", "unknown"]
 MET: Final[Answer] = "met"
 MISSED: Final[Answer] = "missed"
 UNKNOWN: Final[Answer] = "unknown"
-# 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
-TIGHT_LOSS_BOUND = 0.055
 
 
 class Conditions(msgspec.Struct, frozen=True, kw_only=True):
@@ -153,7 +150,8 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         added_ms: its added median latency compared with the smallest k (None for that k itself,
             unless it is 0).
         outcome: its results in a chaos run.
-        loss_events: the lower and upper bounds on failovers with data loss per year.
+        loss_events: the lower and upper bounds on failovers with data loss per year, if every
+            failure is of the worst type in the chaos run.
         writes_lost: the median and maximum lost writes per failover that lost data.
         is_scaled: whether they are scaled to the user's rate.
         sustained: the maximum throughput.
@@ -208,12 +206,6 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
             if observation.source is Source.CHAOS and observation.failovers:
                 return observation
         return None
-
-    @property
-    def is_loss_bound_tight(self) -> bool:
-        if (losses := self.chaos_losses) is None:
-            return False
-        return greatest_share(losses.losing, losses.failovers) <= TIGHT_LOSS_BOUND
 
     @property
     def ack(self) -> str:

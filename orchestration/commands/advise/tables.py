@@ -66,8 +66,9 @@ MARKS: Final = {
 }
 MARGIN = "± is the 95% confidence margin."
 EVIDENCE = (
-    '± is the 95% confidence margin, and "at most" the 95% upper bound. A promotion is forced if '
-    "no reachable node is guaranteed to have every acknowledged write."
+    '± is the 95% confidence margin, and "at most" the 95% upper bound for the worst type of '
+    "fault. A promotion is forced if no reachable node is guaranteed to have every acknowledged "
+    "write."
 )
 FAILOVERS = (
     "Writes lost are estimated from the checked writes, per failover that lost data. Downtime is a "
@@ -230,7 +231,8 @@ def _losses_per_year(advice: Advice) -> list[Column]:
     """Return this column if --require asks for it: injected faults are no sample of real ones."""
     if all(requirement.quantity != LOSS_EVENTS for requirement in advice.conditions.requirements):
         return []
-    heading = f"loss events per year, in {exact(advice.conditions.failures_per_year)} failovers"
+    failovers = exact(advice.conditions.failures_per_year)
+    heading = f"loss events per year, in {failovers} failovers of the worst type"
     return [words(heading, [loss_events(option) for option in advice.options])]
 
 
@@ -262,9 +264,9 @@ def losing_failovers(option: Option) -> str:
 
 def _lost(option: Option) -> str:
     # At k=0 losses depend on the link delays, so the bound of this run holds for no other network.
-    return (
-        losses_in_words(option.outcome) if option.outcome and option.k else losing_failovers(option)
-    )
+    if option.outcome and option.k:
+        return losses_in_words(option.outcome, recorded_engine(option.engine))
+    return losing_failovers(option)
 
 
 def _writes_lost(option: Option) -> str:

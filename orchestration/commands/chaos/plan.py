@@ -196,6 +196,13 @@ class ChaosPlan:
         )
         return MOST_KILLS if is_uniform or self.cluster.attached is not None else 1
 
+    @property
+    def rotation(self) -> tuple[Fault, ...]:
+        """The sequence of fault types that the run repeats. Each cluster starts it again."""
+        if self.most_kills == 1 or self.most_kills % len(self.faults) == 0:
+            return self.faults
+        return tuple(self.faults[n % len(self.faults)] for n in range(self.most_kills))
+
     def clusters(self) -> list[tuple[int, int]]:
         """The k and the number of faults of each cluster, in order."""
         most = self.most_kills

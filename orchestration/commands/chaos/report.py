@@ -9,6 +9,7 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos import charts, results
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.results import ChaosRun, fault_name, in_own_words, read, summarise
+from orchestration.commands.chaos.risk import loss_bound
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import MEANINGS, SILENT_FOLLOWER
@@ -78,7 +79,7 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
         table=_main_table(plan, summary),
         warnings=Suggestion(summary.advice).after([*_warnings(run, summary)]),
         next_command=summary.next_command,
-        blocks=[_downtime_table(plan, summary), _zone_table(summary)],
+        blocks=[_loss_table(plan, summary), _downtime_table(plan, summary), _zone_table(summary)],
         details=[
             _checks_table(summary),
             _writes_table(plan, summary),
@@ -121,14 +122,16 @@ def _results(run: ChaosRun, summary: ChaosSummary) -> Iterator[Result]:
         faults += f", each with a crash of {count(plan.further, engine.follower_noun)}"
     yield Result("Faults", faults)
     bounds = {
-        outcome.k: bound
+        outcome.k: outcome.loss_bound.most
         for outcome in summary.outcomes
-        if outcome.verdict == "valid" and (bound := results.loss_bound(outcome))
+        if outcome.verdict == "valid" and outcome.loss_bound
     }
     if bounds:
+        is_mixed = any(len(outcome.by_fault) > 1 for outcome in summary.outcomes)
+        worst = "worst type of fault, " if is_mixed else ""
         yield Result(
             f"Risk of loss at k={format_quorums(bounds)}",
-            f"0 to {share(max(bounds.values()))} per failover (95% confidence)",
+            f"0 to {share(max(bounds.values()))} per failover ({worst}95% confidence)",
         )
 
 
@@ -202,6 +205,32 @@ def _worst_downtime(outcome: QuorumOutcome) -> str:
     return outcome.outage_in_words(max(severities, key=lambda fault: severities[fault], default=""))
 
 
+def _loss_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
+    outcomes = summary.outcomes
+    losses = [
+        Column(fault_name(fault, plan.engine), [_losses(outcome, fault) for outcome in outcomes])
+        for fault in dict.fromkeys(fault for outcome in outcomes for fault in outcome.by_fault)
+    ]
+    return Table(
+        heading="Failovers with data loss (RPO)",
+        columns=[_quorums(outcomes), *losses] if losses else [],
+        caption='"At most" is the 95% upper bound on the probability that such a fault loses data.',
+    )
+
+
+def _losses(outcome: QuorumOutcome, fault: str) -> str:
+    counts = outcome.by_fault.get(fault)
+    if counts is None:
+        return ABSENT
+    text = f"{counts.losing:,} of {counts.faults:,}"
+    bound = loss_bound({fault: counts}, outcome.unattributed)
+    if counts.faults and counts.losing == counts.faults:
+        return text
+    if bound is None:
+        return f"at least {text}" if counts.losing else "unknown"
+    return f"{text} (at most {share(bound.most)})"
+
+
 def _zone_table(summary: ChaosSummary) -> Table:
     outcomes = [outcome for outcome in summary.outcomes if outcome.forecast is not None]
     return Table(
@@ -252,14 +281,13 @@ def _checks_table(summary: ChaosSummary) -> Table:
         columns=[
             _quorums(outcomes),
             words("verdict", [outcome.verdict for outcome in outcomes], tones=TONES),
-            Column("95% upper bound", [share(results.loss_bound(outcome)) for outcome in outcomes]),
             words("read consistency", [*map(_read_consistency, outcomes)]),
             Column("reads", [f"{outcome.reads:,}" for outcome in outcomes]),
             Column("stale reads", [fixed(outcome.stale, 0) for outcome in outcomes]),
             words("reasons", ["; ".join(outcome.why) for outcome in outcomes]),
         ],
-        caption="The bound is on the risk of loss per failover. Session consistency allows stale "
-        "reads, but none older than what the same client wrote or read before.",
+        caption="Session consistency allows stale reads, but none older than what the same client "
+        "wrote or read before.",
         look="main",
     )
 
@@ -436,7 +464,7 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
             "followers": str(summary.followers),
             "rule": summary.rule,
         },
-        cases=[_case(k, summary) for k in run.manifest.plan.quorums],
+        cases=[_case(k, run.manifest.plan, summary) for k in run.manifest.plan.quorums],
         sentence=summary.sentence,
         settings=_settings(run.manifest.plan),
         usual=_usual_settings(summary.engine),
@@ -444,7 +472,7 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
     return {"summary.json": to_json(summary), "junit.xml": junit.render(suite)}
 
 
-def _case(k: int, summary: ChaosSummary) -> junit.Case:
+def _case(k: int, plan: ChaosPlan, summary: ChaosSummary) -> junit.Case:
     name = f"k={k} keeps acknowledged writes"
     outcome = next((outcome for outcome in summary.outcomes if outcome.k == k), None)
     if outcome is None:
@@ -457,7 +485,7 @@ def _case(k: int, summary: ChaosSummary) -> junit.Case:
         fault=_FAULTS.get(outcome.verdict),
         kind=outcome.verdict,
         details="; ".join(outcome.why),
-        text=results.losses_in_words(outcome),
+        text=results.losses_in_words(outcome, plan.engine),
     )
 
 

@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
-from orchestration.analysis.stats import greatest_share
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos.next_command import suggest
 from orchestration.commands.chaos.plan import ChaosPlan
+from orchestration.commands.chaos.risk import FaultCounts, LossBound, loss_bound
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.engines.interface.engine import OWN_RULE
@@ -319,7 +319,8 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
         why: the reasons for the verdict.
         faults, idle: failovers with writes in flight, and without.
         losing: failovers with data loss.
-        losing_share_at_most: the 95% upper bound on their probability.
+        losing_share_at_most: the 95% upper bound on their probability, for the worst type of fault.
+            It is None without a failover, or if writes were lost in an unknown fault.
         acknowledged, lost: the acknowledged writes that were checked, and those that were missing.
         writes_per_s: acknowledged writes per second.
         lost_in_a_fault: the lost writes in each failover that lost any.
@@ -337,6 +338,8 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
         forecast: the predicted number of lost writes per zone failure.
         lost_late: lost writes that the old leader acknowledged after another node had been
             promoted.
+        by_fault: the counts for each type of fault that causes a failover or lost data.
+        rotation: the sequence of fault types that the run repeats.
     """
 
     k: int
@@ -366,6 +369,13 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
     forced: int = 0
     forecast: float | None = None
     lost_late: int = 0
+    by_fault: dict[str, FaultCounts] = {}
+    rotation: tuple[str, ...] = ()
+
+    @property
+    def loss_bound(self) -> LossBound | None:
+        """Up to 0.6.0, the stored ``losing_share_at_most`` pooled all types, so it is not used."""
+        return loss_bound(self.by_fault, self.unattributed)
 
     @property
     def unattributed(self) -> int:
@@ -537,6 +547,12 @@ def _outcome_at(
     forecast = None
     if exposed_ms is not None:
         forecast = exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE
+    by_fault = {
+        fault: _fault_counts(rounds, counted, fault)
+        for fault in _fault_types(rounds)
+        if fault != SILENT_FOLLOWER or fault in _fault_types(losing)
+    }
+    bound = loss_bound(by_fault, unseen)
     return QuorumOutcome(
         k=k,
         verdict=verdict,
@@ -544,7 +560,7 @@ def _outcome_at(
         faults=len(failovers),
         idle=len(rounds) - len(counted),
         losing=len(losing),
-        losing_share_at_most=greatest_share(len(losing), len(failovers)) if failovers else None,
+        losing_share_at_most=bound.most if bound else None,
         acknowledged=sum(part.acknowledged for part in parts),
         writes_per_s=writes_per_s,
         lost=unseen + sum(len(round_.lost) for round_ in losing),
@@ -571,7 +587,15 @@ def _outcome_at(
         refused=sum(round_.is_refused for round_ in rounds),
         forced=sum(round_.is_refused for round_ in failovers),
         forecast=forecast,
+        by_fault=by_fault,
+        rotation=plan.rotation,
     )
+
+
+def _fault_counts(rounds: Sequence[Round], counted: Sequence[Round], fault: str) -> FaultCounts:
+    losses = [bool(round_.lost) for round_ in counted if round_.fault == fault]
+    injected = sum(round_.fault == fault for round_ in rounds)
+    return FaultCounts(faults=len(losses), idle=injected - len(losses), losing=sum(losses))
 
 
 def violations(rounds: Sequence[Round], parts: Sequence[Part]) -> list[str]:
@@ -722,17 +746,22 @@ def failovers_with_loss(outcome: QuorumOutcome) -> str:
     return f"{'at least ' if is_lower_bound else ''}{outcome.losing:,} of {outcome.faults:,}"
 
 
-def loss_bound(outcome: QuorumOutcome) -> float | None:
-    """Return the 95% upper bound on the probability that a failover loses data, if it is known."""
-    return None if outcome.unattributed else outcome.losing_share_at_most
+def bound_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
+    """Return "at most 14%", or with several types of fault "at most 28% per zone failure".
 
-
-def losses_in_words(outcome: QuorumOutcome) -> str:
-    """Return the failovers with data loss and their upper bound: "0 of 20 (at most 14%)"."""
-    bound = loss_bound(outcome)
+    The text is empty if there is no bound, or if every failover lost data.
+    """
+    bound = outcome.loss_bound
     if bound is None or outcome.losing == outcome.faults:
-        return failovers_with_loss(outcome)
-    return f"{failovers_with_loss(outcome)} (at most {share(bound)})"
+        return ""
+    text = f"at most {share(bound.most)}"
+    return f"{text} per {fault_name(bound.fault, engine)}" if len(outcome.by_fault) > 1 else text
+
+
+def losses_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
+    """Return the failovers with data loss and their upper bound: "0 of 20 (at most 14%)"."""
+    bound = bound_in_words(outcome, engine)
+    return f"{failovers_with_loss(outcome)} ({bound})" if bound else failovers_with_loss(outcome)
 
 
 def downtimes_in_words(outcome: QuorumOutcome, engine: Engine) -> str:

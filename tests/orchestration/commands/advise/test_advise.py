@@ -140,7 +140,7 @@ def test_too_few_faults_leave_a_requirement_open_and_say_how_many_are_needed():
         "unknown",
         "unknown",
     ]
-    more = "so run `quorumeter chaos --resume FOLDER --kills 49`"
+    more = "59 failovers without data loss per type of fault, so run `quorumeter chaos --resume"
     assert more in open_.options[1].why[0]
     assert advice(demand, faults=59).chosen == {"kv": 1}
 
@@ -549,7 +549,7 @@ def test_memo_marks_a_p99_that_chance_explains(tmp_path):
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
     advised = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
     assert tables(advised)[2].rows[1][1].endswith("?")
-    assert "--kills 60`" in memo_of(advised)["Not tested"]
+    assert "chaos --resume" in memo_of(advised)["Not tested"]
 
 
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():

@@ -33,7 +33,7 @@ from orchestration.commands.chaos.results import summarise
 from orchestration.config.links import parse_links
 from orchestration.engines.base.faults import FAULTS, MEANINGS
 from orchestration.engines.etcd import ETCD
-from orchestration.engines.interface.registry import ENGINES, find
+from orchestration.engines.interface.registry import DEFAULT_ENGINE, ENGINES, find
 from orchestration.engines.interface.status import ClusterInfo, Node, Quorum
 from orchestration.errors import ExitCode, UsageError
 from orchestration.histories.operation import Kind, Operation, Outcome
@@ -291,7 +291,7 @@ def test_no_loss_is_reported_with_its_bound():
     (outcome,) = summary.outcomes
     assert (summary.verdict, outcome.losing, outcome.faults) == ("valid", 0, 300)
     assert outcome.losing_share_at_most == pytest.approx(0.00994, abs=1e-5)
-    assert chaos_results.losses_in_words(outcome) == "0 of 300 (at most 0.99%)"
+    assert chaos_results.losses_in_words(outcome, DEFAULT_ENGINE) == "0 of 300 (at most 0.99%)"
     assert "0.99%" in document(run_of([lost_leader()]), summary).results[-1].value
     assert conclude(summary) == (ExitCode.OK, "")
 
@@ -310,7 +310,7 @@ def test_faults_that_hit_no_writes_leave_the_verdict_unknown(idle):
     none = summarise(run_of(rounds[:6]))
     assert "unknown" in none.sentence
     assert none.outcomes[0].why[0] in conclude(none)[1]
-    assert chaos_results.losses_in_words(none.outcomes[0]) == "unknown"
+    assert chaos_results.losses_in_words(none.outcomes[0], DEFAULT_ENGINE) == "unknown"
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from orchestration.commands.chaos.report import document
 from orchestration.commands.chaos.results import _completed, summarise
 from orchestration.config.links import parse_links
 from orchestration.engines.base.faults import FAULTS
-from orchestration.engines.interface.registry import ENGINES, find
+from orchestration.engines.interface.registry import DEFAULT_ENGINE, ENGINES, find
 from orchestration.histories.files import write_history
 from orchestration.report.charts import style
 from orchestration.report.document import Curves
@@ -93,10 +93,8 @@ def test_lost_writes_never_stand_beside_zero_failovers_with_data_loss(
     row = first_row(run)
     assert row["failovers with data loss"] == failovers
     assert row["lost writes"].startswith(f"{lost} of ")
-    assert (first_row(run, "Checks")["95% upper bound"] == "unknown") == (
-        not failovers[0].isdigit()
-    )
-    assert results.losses_in_words(summarise(run).outcomes[0]).startswith(failovers)
+    assert (summarise(run).outcomes[0].losing_share_at_most is None) == (not failovers[0].isdigit())
+    assert results.losses_in_words(summarise(run).outcomes[0], DEFAULT_ENGINE).startswith(failovers)
     assert ("interrupted" in table_of(run, "All faults").rows[-1]) == rounds[-1].is_interrupted
     assert all(chart.draw() for chart in document(run, summarise(run)).charts)
 
