@@ -10,6 +10,7 @@ from orchestration.commands.advise.evidence import Ending
 from orchestration.commands.advise.facts import facts_of
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
+from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.runbook import replication_of, runbook_of
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
@@ -25,8 +26,10 @@ class Status(Enum):
     NOT_RESUMED = "writes did not resume", "bad"
     UNEXPLAINED_LOSS = "a run lost data", "bad"
     NOT_RECOVERED = "application not recovered", "bad"
+    REHEARSAL_FAILED = "a rehearsal failed", "bad"
     COST_UNKNOWN = "cost not known", "doubtful"
     UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
+    REHEARSAL_INCONCLUSIVE = "rehearsal inconclusive", "doubtful"
     UNTESTED = "no failover tested", "doubtful"
     FEW_FAILOVERS = "few failovers tested", "doubtful"
     RECOMMENDED = "recommended", "good"
@@ -56,7 +59,9 @@ def decide(advice: Advice) -> Decision:
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
-        headline=" ".join(_recommendation(option, advice) for option in options),
+        headline=" ".join(
+            _recommendation(option, advice) + _rehearsal_news(option, advice) for option in options
+        ),
         exit_code=ExitCode.OK if is_complete else ExitCode.UNKNOWN,
     )
 
@@ -76,6 +81,8 @@ def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
         yield Status.UNEXPLAINED_LOSS
     if not facts.is_recovered:
         yield Status.NOT_RECOVERED
+    if facts.failed_rehearsals or facts.inconclusive_rehearsals:
+        yield Status.REHEARSAL_FAILED if facts.failed_rehearsals else Status.REHEARSAL_INCONCLUSIVE
     if not facts.is_cost_known:
         yield Status.COST_UNKNOWN
     if facts.is_lowered_by_failover:
@@ -114,6 +121,17 @@ def _recommendation(option: Option, advice: Advice) -> str:
     if Status.NOT_RESUMED in _doubts(option, advice):
         text += " First find out why writes did not resume in a drill."
     return text
+
+
+def _rehearsal_news(option: Option, advice: Advice) -> str:
+    """A rehearsal at any k counts, because an application usually fails in the same way at each."""
+    facts = facts_of(option, advice)
+    news = {"failed": facts.failed_rehearsals, "was inconclusive": facts.inconclusive_rehearsals}
+    return "".join(
+        f" A rehearsal at k={format_quorums(quorums)} {text}."
+        for text, quorums in news.items()
+        if quorums
+    )
 
 
 def _why_none(advice: Advice) -> str:

@@ -44,8 +44,9 @@ class Facts(NamedTuple):
         is_loss_bound_tight: whether chaos bounds the risk of every type of fault closely enough.
         has_lost_after_failover: whether a failover ended this k, and a later one then lost writes.
         has_skipped_loss: whether a skipped run lost writes, at any k.
-        is_recovered: whether the application recovered in every drill and rehearsal, at any k.
+        is_recovered: whether the application recovered in every drill, at any k.
         is_recovered_at_k: whether it did in every drill at this k.
+        failed_rehearsals, inconclusive_rehearsals: the k of each such rehearsal of this engine.
     """
 
     is_measured: bool
@@ -59,6 +60,8 @@ class Facts(NamedTuple):
     has_skipped_loss: bool
     is_recovered: bool
     is_recovered_at_k: bool
+    failed_rehearsals: set[int]
+    inconclusive_rehearsals: set[int]
 
 
 def coverage_of(subject: Subject) -> Coverage:
@@ -71,6 +74,7 @@ def coverage_of(subject: Subject) -> Coverage:
 
 def facts_of(option: Option, advice: Advice) -> Facts:
     bound = option.outcome.loss_bound if option.outcome else None
+    unpassed = advice.unpassed_rehearsals.get(option.engine, [])
     return Facts(
         is_measured=bool(option.latency or option.estimated or option.drills),
         is_cost_known=is_cost_known(option, advice),
@@ -83,6 +87,8 @@ def facts_of(option: Option, advice: Advice) -> Facts:
         has_skipped_loss=option.engine in advice.skipped_losses,
         is_recovered=_is_recovered(option.engine, advice),
         is_recovered_at_k=all(drill.is_recovered for drill in option.drills),
+        failed_rehearsals={run.k for run in unpassed if run.has_failed},
+        inconclusive_rehearsals={run.k for run in unpassed if not run.has_failed},
     )
 
 
@@ -100,7 +106,5 @@ def has_only_stale_reads(outcome: QuorumOutcome) -> bool:
 
 
 def _is_recovered(engine: str, advice: Advice) -> bool:
-    if any(fault.has_failed for fault in advice.rehearsed.get(engine, ())):
-        return False
     cluster = advice.existing.get(engine)
     return cluster is None or all(drill.is_recovered for drill in cluster.drills)

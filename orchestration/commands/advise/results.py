@@ -166,8 +166,10 @@ class _Advisor:
         advice.runs.extend(name for name, _ in commands)
         if subject.rehearsals:
             advice.runs.extend(run.run for run in subject.rehearsals)
-            advice.warnings.extend(rehearsals.warnings(subject.rehearsals))
             advice.rehearsed[subject.engine] = [*rehearsals.rehearsed_faults(subject.rehearsals)]
+        advice.warnings.extend(rehearsals.warnings(subject.standing_rehearsals))
+        if unpassed := [*rehearsals.unpassed(subject.standing_rehearsals)]:
+            advice.unpassed_rehearsals[subject.engine] = unpassed
         advice.commands.extend(shell.join(command) for _, command in commands if command)
         advice.repeat_commands[subject.engine] = _repeat_commands(subject, self._ack)
         if subject.skipped_losses:

@@ -31,6 +31,7 @@ from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Relation
 from orchestration.errors import UsageError
@@ -73,6 +74,8 @@ class Subject:
     Attributes:
         chaos: each has only the outcomes that are used, so that no two have the same k.
         rehearsals: likewise, each has only the faults that no newer one has decided.
+        standing_rehearsals: every rehearsal, used or not, without the faults that a newer one has
+            decided at the same k and with the same locustfile. The memo reports their bad news.
         history: every run on the existing cluster, used or not.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
     """
@@ -83,6 +86,7 @@ class Subject:
     chaos: list[ChaosSummary] = field(default_factory=list)
     drills: list[Drill] = field(default_factory=list)
     rehearsals: list[RehearsalSummary] = field(default_factory=list)
+    standing_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     history: list[Origin] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     skipped_losses: list[str] = field(default_factory=list)
@@ -124,6 +128,7 @@ class _Selector:
             self._add_search(subject)
             self._add_chaos(subject)
             self._add_rehearsals(subject)
+            subject.standing_rehearsals = _standing([*self._of(subject, RehearsalSummary).values()])
             self._report_skipped_losses(subject)
         advised = {subject.engine for subject in subjects}
         for path, origin in self._origins.items():
@@ -449,10 +454,29 @@ def _why_other_application(run: RehearsalSummary, subject: Subject) -> Obstacle 
     workloads = [drill.manifest.plan.workload for drill in subject.drills]
     if subject.sweep:
         workloads.append(subject.sweep.manifest.custom)
-    for workload in filter(None, workloads):
-        if workload.path == run.workload.path or workload.digest == run.workload.digest:
-            return None
+    if any(_is_same_locustfile(workload, run.workload) for workload in filter(None, workloads)):
+        return None
     return Obstacle(Why.OTHER_CLUSTER, "neither the sweep nor a drill used its locustfile")
+
+
+def _is_same_locustfile(first: CustomWorkload, second: CustomWorkload) -> bool:
+    return first.path == second.path or first.digest == second.digest
+
+
+def _standing(newest_first: Sequence[RehearsalSummary]) -> list[RehearsalSummary]:
+    """No repetition excuses the database's loss of a write."""
+    standing = []
+    for index, run in enumerate(newest_first):
+        repeated = {
+            result.fault
+            for newer in newest_first[:index]
+            if newer.k == run.k and _is_same_locustfile(newer.workload, run.workload)
+            for result in newer.faults
+            if not result.is_undecided
+        }
+        faults = [result for result in run.faults if result.lost or result.fault not in repeated]
+        standing.append(replace(run, faults=faults))
+    return standing
 
 
 def _why_unusual(run: ChaosSummary, newest_first: Mapping[Path, ChaosSummary]) -> Obstacle | None:

@@ -101,6 +101,19 @@ class RehearsedFault(msgspec.Struct, frozen=True, kw_only=True):
     reads_stopped_after_s: float | None
 
 
+class UnpassedRehearsal(msgspec.Struct, frozen=True, kw_only=True):
+    """A rehearsal that failed or was inconclusive, and that has not been repeated since.
+
+    Attributes:
+        k: the write quorum of its local cluster.
+        has_failed: false if it was only inconclusive or unfinished.
+    """
+
+    run: str
+    k: int
+    has_failed: bool
+
+
 class Estimated(msgspec.Struct, frozen=True):
     """How long commits would wait at one k, according to ``quorumeter estimate``.
 
@@ -259,6 +272,8 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
         provisional: by engine without a ``chosen`` k, the smallest k that lacks only further
             failovers in ``chaos``. The memo describes it.
         skipped_losses: by engine, the skipped runs that lost writes and may be of this cluster.
+        unpassed_rehearsals: by engine, the rehearsals that the headline warns of, including skipped
+            ones.
     """
 
     schema: int = 1
@@ -281,6 +296,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     requests: dict[str, str] = {}
     provisional: dict[str, int] = {}
     skipped_losses: dict[str, list[str]] = {}
+    unpassed_rehearsals: dict[str, list[UnpassedRehearsal]] = {}
 
     def options_of(self, engine: str) -> list[Option]:
         return [option for option in self.options if option.engine == engine]

@@ -283,7 +283,7 @@ def test_decisions_never_read_the_results_of_a_run(decider):
         "writes_lost",
         "drills",
     }
-    of_engine = {"rehearsed", "skipped_losses", "subject"}
+    of_engine = {"rehearsed", "unpassed_rehearsals", "skipped_losses", "subject"}
     tree = ast.parse(inspect.getsource(inspect.getmodule(decider)))
     read = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
     assert not read & (of_option | of_engine)

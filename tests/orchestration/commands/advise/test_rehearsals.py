@@ -3,13 +3,16 @@
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from orchestration.commands.advise import stored
 from orchestration.commands.advise.decision import Status, decide
+from orchestration.commands.advise.report import document, memo_text
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import select
 from orchestration.commands.advise.summary import Conditions
+from orchestration.commands.drill.summary import RequirementResult
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.runs.records import read_run
@@ -20,6 +23,8 @@ CRASH = FaultResult(fault="crash", outcome="recovered", downtime_s=5.1, app_down
 NO_QUORUM = FaultResult(
     fault="no-quorum", outcome="recovered", reads="stopped", reads_stopped_after_s=1.25
 )
+STUCK = FaultResult(fault="crash", outcome="not-recovered")
+OTHER_WORKLOAD = CustomWorkload(kind="locust", path="/other.py", digest="0")
 
 
 @pytest.fixture(scope="module", params=["", "postgresql://app@db.example/shop"])
@@ -48,10 +53,13 @@ def rehearsal_of(number, faults, workload):
 
 def advice_on(sweep, *rehearsals, workload=None, require=""):
     """Each rehearsal is a list of faults, and the newest comes first."""
-    runs = {
-        Path(str(number)): rehearsal_of(number, faults, workload or sweep.manifest.custom)
-        for number, faults in enumerate(rehearsals)
-    }
+    workload = workload or sweep.manifest.custom
+    runs = [rehearsal_of(number, faults, workload) for number, faults in enumerate(rehearsals)]
+    return advice_on_runs(sweep, runs, require)
+
+
+def advice_on_runs(sweep, newest_first, require=""):
+    runs = {Path(run.run): run for run in newest_first}
     requirements = parse(require, "--require") if require else ()
     conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=requirements)
     return advise(select(runs | {Path("sweep"): sweep}, is_named=False).subjects, conditions)
@@ -70,7 +78,7 @@ def test_failure_stays_until_the_same_fault_has_passed(sweep):
         for outcome in ("not-recovered", "inconclusive", "recovered")
     )
     advice = advice_on(sweep, [CRASH, undecided], [failed])
-    assert decide(advice).status is Status.NOT_RECOVERED
+    assert decide(advice).status is Status.REHEARSAL_FAILED
     assert "read-only" in advice.warnings[0]
     assert advice_on(sweep, [passed], [failed]).warnings == []
 
@@ -87,9 +95,58 @@ def test_wrong_writes_of_the_application_are_a_warning(sweep):
     ]
 
 
-def test_rehearsal_of_another_application_changes_nothing(sweep):
-    other = CustomWorkload(kind="locust", path="/other.py", digest="0")
-    assert advice_on(sweep, [NO_QUORUM], workload=other) == advice_on(sweep)
+def test_passed_rehearsal_of_another_application_changes_nothing(sweep):
+    assert advice_on(sweep, [NO_QUORUM], workload=OTHER_WORKLOAD) == advice_on(sweep)
+
+
+BREACHED = RequirementResult(text="app_downtime<1s", quantity="app_downtime", result="breached")
+
+
+@pytest.mark.parametrize("workload", [None, OTHER_WORKLOAD])
+@pytest.mark.parametrize(
+    ("result", "news"),
+    [
+        (STUCK, "failed"),
+        (replace(CRASH, outcome="exited"), "failed"),
+        (replace(CRASH, app_lost=1), "failed"),
+        (replace(CRASH, app_duplicates=1), "failed"),
+        (replace(CRASH, lost=1), "failed"),
+        (replace(CRASH, requirements=[BREACHED]), "failed"),
+        (replace(CRASH, outcome="inconclusive", app_lost=1), "failed"),
+        (replace(CRASH, outcome="inconclusive"), "was inconclusive"),
+        (replace(CRASH, outcome="not-tested"), "was inconclusive"),
+    ],
+)
+def test_rehearsal_that_did_not_pass_is_in_the_headline(sweep, result, news, workload):
+    advice = advice_on(sweep, [result], workload=workload)
+    sentence = f"A rehearsal at k=1 {news}."
+    assert sentence in decide(advice).headline
+    assert sentence in memo_text(document(advice, ""))
+    assert any("rehearsal/0" in warning for warning in advice.warnings)
+    (unpassed,) = advice.unpassed_rehearsals["postgres"]
+    assert (unpassed.run, unpassed.has_failed) == ("rehearsal/0", news == "failed")
+
+
+def test_headline_of_k_0_has_the_failure_too(sweep):
+    headline = decide(advice_on(sweep, [STUCK], require="mean<1s")).headline
+    assert "(k=0)" in headline
+    assert "rehearsal at k=1 failed" in headline
+
+
+@pytest.mark.parametrize(
+    ("changes", "stays"), [({}, False), ({"k": 2}, True), ({"workload": OTHER_WORKLOAD}, True)]
+)
+def test_only_a_pass_at_the_same_k_with_the_same_locustfile_ends_a_failure(sweep, changes, stays):
+    newer = replace(rehearsal_of(0, [CRASH], sweep.manifest.custom), **changes)
+    advice = advice_on_runs(sweep, [newer, rehearsal_of(1, [STUCK], sweep.manifest.custom)])
+    assert ("rehearsal at k=1 failed" in decide(advice).headline) is stays
+
+
+def test_permitted_duplicates_and_a_loss_at_k_0_are_no_failure(sweep):
+    permit = RequirementResult(text="app_duplicates<5", quantity="app_duplicates", result="passed")
+    result = replace(CRASH, lost=3, app_duplicates=1, requirements=[permit])
+    run = replace(rehearsal_of(0, [result], sweep.manifest.custom), k=0)
+    assert decide(advice_on_runs(sweep, [run])) == decide(advice_on(sweep))
 
 
 def test_newest_result_counts_in_whichever_order_the_folders_are_named(sweep, monkeypatch):
