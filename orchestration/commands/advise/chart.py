@@ -16,12 +16,11 @@ from orchestration.commands.advise.tables import (
     losing_failovers,
     metric_of,
 )
-from orchestration.commands.chaos.results import bound_in_words
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, VERMILLION
-from orchestration.runs.engines import recorded_engine
 from orchestration.text import (
     count,
+    share,
 )
 
 if TYPE_CHECKING:
@@ -29,6 +28,9 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.commands.advise.summary import Advice, Option
+
+# Beside a longer bar there is no room for the bound, and no need.
+LONG_BAR = 0.5
 
 
 def draw_frontier(advice: Advice, footnote: str) -> Figure:
@@ -90,8 +92,8 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
     elif (outcome := option.outcome) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
         label = prefix + label
-        if option.k and (bound := bound_in_words(outcome, recorded_engine(option.engine))):
-            label += f"\n{bound}"
+        if option.loss_bound and losing < LONG_BAR:
+            label += f"\nworst fault ≤ {share(option.loss_bound.most)}"
     axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
     bar = axes.barh(row, losing, height=0.6, color=VERMILLION)
     axes.bar_label(bar, [label], padding=4, size=13)

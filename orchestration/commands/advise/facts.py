@@ -73,7 +73,7 @@ def coverage_of(subject: Subject) -> Coverage:
 
 
 def facts_of(option: Option, advice: Advice) -> Facts:
-    bound = option.outcome.loss_bound if option.outcome else None
+    bound = option.loss_bound
     unpassed = advice.unpassed_rehearsals.get(option.engine, [])
     return Facts(
         is_measured=bool(option.latency or option.estimated or option.drills),

@@ -14,6 +14,7 @@ from orchestration.commands.advise.evidence import (
     of_quantity,
 )
 from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.commands.chaos.risk import LossBound
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.rehearsal.summary import Reads
 from orchestration.commands.saturate.results import SearchOutcome
@@ -219,6 +220,11 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
             if observation.source is Source.CHAOS and observation.failovers:
                 return observation
         return None
+
+    @property
+    def loss_bound(self) -> LossBound | None:
+        """At k=0, losses depend on the link delays, so a run's bound holds for no other network."""
+        return self.outcome.loss_bound if self.outcome and self.k else None
 
     @property
     def ack(self) -> str:

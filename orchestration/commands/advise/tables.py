@@ -19,7 +19,6 @@ from orchestration.commands.chaos.results import (
     downtimes_in_words,
     failovers_with_loss,
     fault_name,
-    losses_in_words,
 )
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.engines.interface.engine import OWN_RULE
@@ -40,6 +39,7 @@ from orchestration.text import (
     fixed,
     latency_decimals,
     plural,
+    share,
 )
 
 if TYPE_CHECKING:
@@ -66,9 +66,9 @@ MARKS: Final = {
 }
 MARGIN = "± is the 95% confidence margin."
 EVIDENCE = (
-    '± is the 95% confidence margin, and "at most" the 95% upper bound for the worst type of '
-    "fault. A promotion is forced if no reachable node is guaranteed to have every acknowledged "
-    "write."
+    "± is the 95% confidence margin. The risk is the 95% upper bound on data loss per failover, "
+    "for the type of fault with the highest bound. A promotion is forced if no reachable node is "
+    "guaranteed to have every acknowledged write."
 )
 FAILOVERS = (
     "Writes lost are estimated from the checked writes, per failover that lost data. Downtime is a "
@@ -123,9 +123,9 @@ def _evidence(advice: Advice) -> Table:
         columns += [
             Column(
                 _chaos_heading("failovers with\ndata loss", advice),
-                [*map(_lost, options)],
-                short=[*map(losing_failovers, options)],
+                [*map(losing_failovers, options)],
             ),
+            _loss_bounds(options),
             Column("forced\npromotions", [*map(_forced, options)], rank=2),
         ]
     if advice.conditions.requirements or advice.rate_needed:
@@ -262,11 +262,16 @@ def losing_failovers(option: Option) -> str:
     return failovers_with_loss(option.outcome) if option.outcome else NOT_TESTED
 
 
-def _lost(option: Option) -> str:
-    # At k=0 losses depend on the link delays, so the bound of this run holds for no other network.
-    if option.outcome and option.k:
-        return losses_in_words(option.outcome, recorded_engine(option.engine))
-    return losing_failovers(option)
+def _loss_bounds(options: Sequence[Option]) -> Column:
+    texts, short = [], []
+    for option in options:
+        text = fault = ""
+        if bound := option.loss_bound:
+            text = f"≤ {share(bound.most)}"
+            fault = fault_name(bound.fault, recorded_engine(option.engine))
+        texts.append(f"{text} ({fault})" if text else ABSENT)
+        short.append(text or ABSENT)
+    return Column("risk in\nworst fault", texts, short=short, rank=2)
 
 
 def _writes_lost(option: Option) -> str:

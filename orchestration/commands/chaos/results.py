@@ -746,22 +746,13 @@ def failovers_with_loss(outcome: QuorumOutcome) -> str:
     return f"{'at least ' if is_lower_bound else ''}{outcome.losing:,} of {outcome.faults:,}"
 
 
-def bound_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
-    """Return "at most 14%", or with several types of fault "at most 28% per zone failure".
-
-    The text is empty if there is no bound, or if every failover lost data.
-    """
+def losses_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
+    """Return "0 of 20 (at most 14%)", or "2 of 57 (at most 28% per zone failure)" for a mixture."""
     bound = outcome.loss_bound
     if bound is None or outcome.losing == outcome.faults:
-        return ""
-    text = f"at most {share(bound.most)}"
-    return f"{text} per {fault_name(bound.fault, engine)}" if len(outcome.by_fault) > 1 else text
-
-
-def losses_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
-    """Return the failovers with data loss and their upper bound: "0 of 20 (at most 14%)"."""
-    bound = bound_in_words(outcome, engine)
-    return f"{failovers_with_loss(outcome)} ({bound})" if bound else failovers_with_loss(outcome)
+        return failovers_with_loss(outcome)
+    worst = f" per {fault_name(bound.fault, engine)}" if len(outcome.by_fault) > 1 else ""
+    return f"{failovers_with_loss(outcome)} (at most {share(bound.most)}{worst})"
 
 
 def downtimes_in_words(outcome: QuorumOutcome, engine: Engine) -> str:

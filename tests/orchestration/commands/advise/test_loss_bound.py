@@ -73,6 +73,7 @@ def test_chaos_bounds_each_type_of_fault():
     run = with_zone_losses()
     (outcome,) = summarise(run).outcomes
     assert outcome.losing_share_at_most == pytest.approx(0.283, abs=0.001)
+    assert b"at most 28% per zone failure" in chaos_report.files(run, summarise(run))["junit.xml"]
     assert [*table_of(run, "Failovers with data loss (RPO)").rows[0]] == [
         "1",
         "0 of 17 (at most 16%)",
@@ -89,9 +90,9 @@ def test_console_of_chaos_says_that_the_risk_is_that_of_the_worst_type():
 
 def test_table_and_chart_of_the_advice_name_the_worst_type():
     page = document(advice_on(with_zone_losses()), "")
-    assert "2 of 57 (at most 28% per zone failure)" in page.table.rows[1]
+    assert {"2 of 57", "≤ 28% (zone failure)"} <= {*page.table.rows[1]}
     labels = [text.get_text() for text in page.chart.draw().axes[1].texts]
-    assert "2 of 57\nat most 28% per zone failure" in labels
+    assert "2 of 57\nworst fault ≤ 28%" in labels
 
 
 def test_harmless_faults_do_not_dilute_the_loss_events():
@@ -168,5 +169,7 @@ def test_stored_summary_without_counts_by_type_claims_no_bound():
         outcome.pop("rotation", None)
         outcome["losing_share_at_most"] = greatest_share(0, 200)
     summary = msgspec.convert(stored, ChaosSummary)
-    assert "0 of 200" in document(advice_on(summary), "").table.rows[1]
+    row = document(advice_on(summary), "").table.rows[1]
+    assert "0 of 200" in row
+    assert "%" not in "".join(row)
     assert not advice_on(summary, LIMIT).chosen
