@@ -4,6 +4,7 @@ Trials of two runs are not paired, so the interval is a two-sample one: Welch's 
 1947), which lets the runs differ in spread, with Satterthwaite's degrees of freedom. It is taken
 on the logarithms of the per-trial values. These turn a ratio into a difference, and remove most
 of the skew of percentiles, with which Student's intervals would miss the true value more often.
+A statistic of all trials together gets such values from `values_per_trial`.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, Literal
 
 import numpy as np
 
-from orchestration.analysis.stats import CONFIDENCE, half_width
+from orchestration.analysis.stats import CONFIDENCE, half_width, pseudo_values
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -26,6 +27,10 @@ TRIALS_NEEDED = 2
 # With two trials per run, an interval can be arbitrarily wide, so it is capped at a factor of
 # 1,000.
 MAX_LOG_RATIO = math.log(1_000.0)
+# An increase of this size never passes, even if the runs are too noisy to confirm it. With 10%
+# noise between five trials, it lies three standard errors from both 0% and 50%.
+LARGE_PERCENT = 25.0
+_LARGEST_LOGARITHM = 100.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +43,17 @@ class Change:
     low: float
     estimate: float
     high: float
+
+
+def values_per_trial(value: float, without_each_trial: Sequence[float]) -> list[float]:
+    """Return values whose geometric mean is ``value``, and that scatter as the trials move it."""
+    if not without_each_trial:
+        return [value]
+    logs = np.array(pseudo_values(0.0, logarithms(without_each_trial).tolist()))
+    # If one of very many trials decides a percentile, the values would overflow.
+    logs /= max(1.0, np.abs(logs).max() / _LARGEST_LOGARITHM)
+    values: list[float] = (value * np.exp(logs)).tolist()
+    return values
 
 
 def change(base: Sequence[float], new: Sequence[float], restart_noise: float = 0.0) -> Change:

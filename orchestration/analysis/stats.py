@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
+from decimal import Decimal
+from statistics import fmean
 from typing import TYPE_CHECKING, Literal
 
 import numpy as np
@@ -23,17 +25,30 @@ if TYPE_CHECKING:
 
 CONFIDENCE = 0.95
 STATISTICS = ("mean", "p50", "p95", "p99")
-# A percentile needs ten samples beyond it: 10 / (1 - p). With fewer it is biased low, and more
-# trials do not help. The p99 of 100 exponential response times is 9% too low; that of 1,000 is 1%
-# too low.
-SAMPLES_NEEDED = {"mean": 1, "p50": 20, "p95": 200, "p99": 1_000}
-# The first version planned its trials for one sample beyond a percentile.
-FIRST_SAMPLES_NEEDED = {"mean": 1, "p50": 2, "p95": 20, "p99": 100}
+# A percentile needs ten samples beyond it, in all trials together. With fewer it is biased low: the
+# p99 of 100 exponential response times is 9% too low, and that of 1,000 is 1% too low.
+SAMPLES_BEYOND = 10
+# The first version planned its trials for one.
+FIRST_SAMPLES_BEYOND = 1
+
+
+def level_of(statistic: str) -> Decimal | None:
+    """99.9 for p99.9; None for a statistic that is not a percentile."""
+    return Decimal(statistic[1:]) if statistic[1:2].isdigit() else None
+
+
+def samples_for(statistic: str, beyond: int = SAMPLES_BEYOND) -> int:
+    """The samples that a statistic needs: 1 for the mean, 1,000 for p99, 10,000 for p99.9."""
+    level = level_of(statistic)
+    return math.ceil(100 * beyond / (100 - level)) if level else 1
+
+
+SAMPLES_NEEDED = {statistic: samples_for(statistic) for statistic in STATISTICS}
 
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
-    """The mean of the per-trial values, and its 95% interval; None for a single trial."""
+    """A value, and its 95% interval; None for a single trial."""
 
     value: float
     interval: tuple[float, float] | None
@@ -68,6 +83,16 @@ def estimate(per_trial: Sequence[float]) -> Estimate:
         return Estimate(mean, None)
     half = half_width(float(values.std(ddof=1)) / math.sqrt(values.size), values.size - 1)
     return Estimate(mean, (mean - half, mean + half))
+
+
+def pseudo_values(value: float, without_each_trial: Sequence[float]) -> list[float]:
+    """Return one value per trial for a statistic of all trials, by the jackknife.
+
+    Their mean is ``value``, and they scatter as much as the trials move it. For the mean of equally
+    large trials, they are the trials' own means.
+    """
+    center, others = fmean(without_each_trial), len(without_each_trial) - 1
+    return [value + others * (center - without) for without in without_each_trial]
 
 
 Effect = Literal["higher", "lower", "none", "noisy", "untested"]

@@ -89,7 +89,7 @@ def list_runs(out: Path | None, *, is_json: bool) -> int:
                 "fails_on_regression",
                 is_flag=True,
                 help="Exit with code 99 if a metric got worse, and with code 2 if the comparison "
-                "is inconclusive.",
+                "is inconclusive, or a metric looks over 25% worse.",
             ),
             Option(
                 "--margin",

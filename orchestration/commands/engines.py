@@ -25,9 +25,16 @@ from orchestration.engines.interface.registry import all_engines, find, known
 from orchestration.engines.interface.spec import NO_DELAY_MS
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.findings.configurations import Configuration, configurations_of, latency_effect
+from orchestration.findings.configurations import (
+    Configuration,
+    configurations_of,
+    latency_effect,
+    valid_among,
+)
+from orchestration.findings.figure import Figure as Latency
+from orchestration.findings.figure import text_of
 from orchestration.findings.foreseen import foreseen
-from orchestration.findings.wording import ack_meaning, load, with_interval
+from orchestration.findings.wording import ack_meaning, load
 from orchestration.report import charts as report_charts
 from orchestration.report.document import (
     Caution,
@@ -40,7 +47,8 @@ from orchestration.report.document import (
     Terms,
     words,
 )
-from orchestration.report.marks import LEGEND, cautions, marked
+from orchestration.report.incidents import incidents
+from orchestration.report.marks import LEGEND, cautions, origin_notes
 from orchestration.report.markup import literal
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import INDEX
@@ -51,7 +59,7 @@ from orchestration.runner.progress import announcement
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note, print_problem
-from orchestration.text import ABSENT, count, fixed, latency_decimals, ms, series
+from orchestration.text import ABSENT, count, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -266,6 +274,11 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
     configuration: Configuration = msgspec.field(name="cell")
     client_ms: float | None
 
+    @property
+    def median(self) -> Latency | None:
+        """The median latency, if it is valid."""
+        return valid_among(self.configuration.shown_ms).get("p50")
+
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
     """Two neighbors in the list of engines, sorted by median latency.
@@ -289,7 +302,7 @@ class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
         promises: by engine, the guarantee that its documentation gives.
         differences: the conditions that differ between the runs.
         warnings: sentences on settings that favor an engine, on replicas or conditions that differ,
-            and on runs that are incomplete or left out.
+            on failed requests and stalls, and on runs that are incomplete or left out.
     """
 
     schema: int = SCHEMA
@@ -330,6 +343,11 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
             *([unequal] if differences else []),
             *_mixed_loads(runs),
             *(
+                incident.cause
+                for name, run in _by_name(runs).items()
+                for incident in incidents(run, configurations_of(run.rows, run.manifest.ack), name)
+            ),
+            *(
                 f"{literal(run.manifest.cluster.engine)}: {wording.missing(run, '')}"
                 for run in runs
                 if run.manifest.status != "complete"
@@ -345,11 +363,16 @@ def _mismatches(runs: Sequence[Run]) -> list[str]:
     return [f"The replicas differ on {series(names)}."] if names else []
 
 
-def _differences(runs: Sequence[Run]) -> list[str]:
-    """Return a phrase for each condition that differs, about the first two runs that show it."""
+def _by_name(runs: Sequence[Run]) -> dict[str, Run]:
     by_name: dict[str, Run] = {}
     for run in runs:
         by_name[_unique_name(run.manifest.cluster.engine, by_name)] = run
+    return by_name
+
+
+def _differences(runs: Sequence[Run]) -> list[str]:
+    """Return a phrase for each condition that differs, about the first two runs that show it."""
+    by_name = _by_name(runs)
     conditions = {name: of_sweep(run) for name, run in by_name.items()}
     phrases: dict[str, str] = {}
     for one, other in combinations(by_name, 2):
@@ -401,8 +424,9 @@ def _measured(run: Run) -> list[Measured]:
 
 
 def _rank(measured: Sequence[Measured]) -> list[Step]:
-    shown = [result for result in measured if result.configuration.response_ms.p50 is not None]
-    shown.sort(key=lambda result: result.configuration.response_ms.p50 or 0.0)
+    medians = {result.engine: result.median.value for result in measured if result.median}
+    shown = [result for result in measured if result.median]
+    shown.sort(key=lambda result: medians[result.engine])
     return [
         Step(quicker=result.engine, slower=other.engine, is_resolved=is_resolved(result, other))
         for result, other in pairwise(shown)
@@ -414,8 +438,7 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 
     Their intervals must lie apart by more than the difference between their clients.
     """
-    below = quicker.configuration.response_ms.ci95.get("p50")
-    above = slower.configuration.response_ms.ci95.get("p50")
+    below, above = (result.median.ci95 if result.median else None for result in (quicker, slower))
     if not below or not above or quicker.client_ms is None or slower.client_ms is None:
         return False
     return above[0] - below[1] > abs(slower.client_ms - quicker.client_ms)
@@ -460,17 +483,15 @@ def sentence(comparison: EngineComparison) -> str:
 
 def _amounts(configurations: Mapping[str, Configuration]) -> str:
     """Return the least and the most that an engine adds, with their levels if those differ."""
-    costs = sorted(
-        (configuration.cost_ms.p50 or 0.0, name, configuration.ack)
-        for name, configuration in configurations.items()
-        if configuration.cost_ms
-    )
-    ends = dict.fromkeys((costs[0], costs[-1]))
-    has_one_level = len({ack for _, _, ack in ends}) == 1
-    amounts = series(
-        f"{ms(cost)} on {name}" if has_one_level or ack in name else f"{ms(cost)} on {name} ({ack})"
-        for cost, name, ack in ends
-    )
+    by_cost = sorted(configurations, key=lambda name: configurations[name].added_ms["p50"].value)
+    ends = {name: configurations[name] for name in (by_cost[0], by_cost[-1])}
+    has_one_level = len({configuration.ack for configuration in ends.values()}) == 1
+    texts = []
+    for name, configuration in ends.items():
+        cost = configuration.added_ms["p50"]
+        level = "" if has_one_level or configuration.ack in name else f" ({configuration.ack})"
+        texts.append(f"{cost.text(latency_decimals([cost.value]))} ms on {name}{level}")
+    amounts = series(texts)
     return f"between {amounts}" if len(ends) > 1 else amounts
 
 
@@ -484,14 +505,13 @@ def _first_steps(measured: Sequence[Measured]) -> dict[str, Configuration]:
 
 def _decimals(measured: Sequence[Measured]) -> int:
     """Return the decimals of all latencies on the page."""
-    return latency_decimals(result.configuration.response_ms.p50 for result in measured)
+    return latency_decimals(result.median.value for result in measured if result.median)
 
 
 def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals: int) -> str:
     """Return engines from fastest to slowest: "valkey 0.4 < kv 0.9 ≈ postgres 1.1"."""
     texts = {
-        result.engine: f"{result.engine} {fixed(result.configuration.response_ms.p50, decimals)}"
-        for result in measured
+        result.engine: f"{result.engine} {text_of(result.median, decimals)}" for result in measured
     }
     parts = [texts[steps[0].quicker]]
     for step in steps:
@@ -516,10 +536,13 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
     warnings = [*map(Caution, comparison.warnings)]
     warnings += cautions(
-        (result.engine, result.configuration.shown_ms.get("p50")) for result in measured
+        (result.engine, result.configuration.shown_ms.get(name))
+        for result in measured
+        for name in ("p50", "p99")
     )
     at_largest_k = {result.engine: result for result in measured}.values()
-    is_valid = not warnings and all(result.configuration.response_ms.p50 for result in measured)
+    is_valid = not comparison.warnings and all(result.median for result in measured)
+    warnings += origin_notes(result.configuration.shown_ms.get("mean") for result in measured)
     return Document(
         judgements=[
             Judgement("Measurement", "valid", "good")
@@ -580,7 +603,7 @@ def _medians(measured: Sequence[Measured]) -> list[Column]:
     names = [*_first_steps(measured)]
     decimals = _decimals(measured)
     texts = {
-        (result.engine, result.configuration.k): marked(
+        (result.engine, result.configuration.k): text_of(
             result.configuration.shown_ms.get("p50"), decimals
         )
         for result in measured
@@ -600,17 +623,14 @@ def _columns(comparison: EngineComparison) -> list[Column]:
     measured = comparison.measured
     decimals = _decimals(measured)
     configurations = [result.configuration for result in measured]
-    added = [
-        configuration.cost_ms.estimate("p50") if configuration.cost_ms else None
-        for configuration in configurations
-    ]
+    added = [configuration.added_ms.get("p50") for configuration in configurations]
     columns = [
         words("engine", [result.engine for result in measured], is_key=True),
         Column("k", [f"{result.configuration.k} of {result.followers}" for result in measured]),
-        Column("added p50", [with_interval(value, decimals, sign=True) for value in added]),
+        Column("added p50", [text_of(value, decimals, sign=True, margin=True) for value in added]),
         *(
             Column(
-                name, [marked(c.shown_ms.get(name), decimals, margin=True) for c in configurations]
+                name, [text_of(c.shown_ms.get(name), decimals, margin=True) for c in configurations]
             )
             for name in ("p50", "p99")
         ),
@@ -645,10 +665,12 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
     ks = [*comparison.orders]
     colours = {k: report_charts.quorum_colour(k, ks[-1]) for k in ks}
     height = 0.8 / len(ks)
+    means = [result.configuration.shown_ms.get("mean") for result in comparison.measured]
+    derived = " A quick sweep's bars above k=0 are derived." if origin_notes(means) else ""
     with report_charts.style():
         figure = report_charts.new_figure(
             CHART_TITLE,
-            "Doubtful bars are hollow, and may be cut off.",
+            f"Doubtful bars are hollow, and may be cut off.{derived}",
             footnote,
             report_charts.MAIN_SIZE_INCHES,
         )
@@ -662,13 +684,11 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
                 0.8 * height,
                 color=colours[configuration.k],
                 edgecolor=colours[configuration.k],
-                fill=configuration.response_ms.p50 is not None,
+                fill=result.median is not None,
             )
         # A saturated engine must not flatten the valid bars.
-        if longest := max(
-            result.configuration.response_ms.p50 or 0.0 for result in comparison.measured
-        ):
-            axes.set_xlim(0, min(axes.get_xlim()[1], 2 * longest))
+        if valid_ms := [result.median.value for result in comparison.measured if result.median]:
+            axes.set_xlim(0, min(axes.get_xlim()[1], 2 * max(valid_ms)))
         keys = [axes.plot([], "s", color=colours[k], label=f"k={k}")[0] for k in ks]
         axes.legend(handles=keys, loc=(0, 1), ncols=4, frameon=False, handletextpad=0)
         axes.set_yticks(range(len(names)), names)

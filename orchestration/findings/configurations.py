@@ -2,7 +2,7 @@
 
 A configuration is one combination of scenario, ack, rate, users and k.
 docs/reference/run-files.md explains its fields. A result that is not valid is null, and ``remarks``
-has the reasons.
+has the reasons. Those bare numbers are for other programs: commands read the figures.
 """
 
 from __future__ import annotations
@@ -15,14 +15,16 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestration.analysis import stats
-from orchestration.analysis.stats import STATISTICS, Estimate, estimate
+from orchestration.analysis.stats import FIGURES, STATISTICS, Estimate, estimate
 from orchestration.engines.interface.replica_check import ParityStatus
+from orchestration.findings.figure import Figure
+from orchestration.findings.latencies import added_figure, latency_figure, pairs_of
 from orchestration.findings.notes import Note, notes_on
-from orchestration.findings.shown import Shown, shown_latency
+from orchestration.findings.pooled import Quantity, pooled
 from orchestration.findings.validity import (
     RATE,
+    has_enough_samples,
     has_service_time,
-    is_upper_bound,
     model_of,
     reasons_of,
     refusal,
@@ -36,10 +38,9 @@ from orchestration.runs.records import (
     TrialStatus,
     response_histogram,
 )
-from orchestration.trials.audit import FOREIGN_SHARE, generator_ms
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from orchestration.load.contract.histogram import LatencyCounts
     from orchestration.runs.records import TrialRow
@@ -47,24 +48,21 @@ if TYPE_CHECKING:
 
 ACKS = ("memory", "fsync")
 PARITIES: tuple[ParityStatus, ...] = get_args(ParityStatus)
+# With fewer successful requests, a mean is shown, but no conclusion rests on it.
+HANDFUL = 10
 RunVerdict = Literal["valid", "violated", "unknown"]
 
 
 class Latency(TrialLatency, frozen=True):
-    """The statistics of one quantity in ms, averaged over trials, with 95% intervals.
+    """The statistics of one quantity in ms, with 95% intervals.
 
     Attributes:
-        mean, p50, p95, p99: the mean over trials of each trial's statistic.
+        mean, p50, p95, p99: the statistics of all requests in all trials.
         max: the largest value in any trial.
         ci95: the 95% confidence interval ``[low, high]`` of each statistic.
     """
 
     ci95: dict[str, tuple[float, float] | None] = msgspec.field(default_factory=dict)
-
-    def estimate(self, statistic: str) -> Estimate | None:
-        """Return mean, p50, p95 or p99 with its interval; None if it is not valid."""
-        value = getattr(self, statistic)
-        return None if value is None else Estimate(value, self.ci95.get(statistic))
 
 
 class Difference(Latency, frozen=True):
@@ -85,8 +83,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
         ok: successful requests.
         errors: failed requests, by error code.
         cost_ms: the latency that this k adds to a request of a custom workload, if it is known.
-        too_few_for: the statistics for which a trial had too few of these requests.
-        shown_ms, shown_cost_ms: as in a configuration.
+        too_few_for: the statistics for which the trials had too few of these requests.
+        shown_ms, added_ms, shown_cost_ms: as in a configuration.
     """
 
     ok: int
@@ -94,8 +92,13 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     response_ms: Latency
     cost_ms: Difference | None = None
     too_few_for: tuple[str, ...] = ()
-    shown_ms: dict[str, Shown] = {}
-    shown_cost_ms: Shown | None = None
+    shown_ms: dict[str, Figure] = {}
+    added_ms: dict[str, Figure] = {}
+    shown_cost_ms: Figure | None = None
+
+    @property
+    def is_handful(self) -> bool:
+        return self.ok < HANDFUL
 
 
 class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -152,8 +155,11 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
         notes: sentences on missing values and on replicas that differ.
         remarks: the same notes as data.
         throughput: only for a custom workload in a closed loop.
-        shown_ms: for display only: each measured statistic, and ``max``.
-        shown_cost_ms: for display only: the added mean.
+        shown_ms: the figure of each measured statistic and of ``max``, even if it is not valid.
+        added_ms, disk_added_ms: likewise, those of ``cost_ms`` and ``disk_cost_ms``.
+        shown_cost_ms: the ``mean`` of ``added_ms``.
+        measured_s: the measured time of all trials.
+        stalls_ms: the longest stall of each trial that had one.
     """
 
     scenario: str
@@ -186,8 +192,12 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     notes: list[str]
     remarks: list[Note]
     throughput: ThroughputChange | None = None
-    shown_ms: dict[str, Shown] = {}
-    shown_cost_ms: Shown | None = None
+    shown_ms: dict[str, Figure] = {}
+    added_ms: dict[str, Figure] = {}
+    disk_added_ms: dict[str, Figure] = {}
+    shown_cost_ms: Figure | None = None
+    measured_s: float = 0.0
+    stalls_ms: list[float] = []
 
     @property
     def key(self) -> ConfigurationKey:
@@ -199,18 +209,25 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     @property
     def is_quotable(self) -> bool:
         """Whether there is a valid mean response time."""
-        return self.response_ms.mean is not None
+        return "mean" in valid_among(self.shown_ms)
+
+    @property
+    def is_handful(self) -> bool:
+        return self.headline_ok < HANDFUL
 
 
-def latency_effect(
-    result: Configuration | Operation, statistic: str, cost: Difference | None = None
-) -> stats.Effect:
-    """Return the effect of k on a statistic, or that of another difference from a baseline."""
-    if (added := (cost or result.cost_ms or Difference()).estimate(statistic)) is None:
+def valid_among(figures: Mapping[str, Figure]) -> dict[str, Figure]:
+    return {statistic: figure for statistic, figure in figures.items() if figure.is_valid}
+
+
+def latency_effect(result: Configuration | Operation, statistic: str) -> stats.Effect:
+    """Return the effect of k on a statistic."""
+    if (added := valid_among(result.added_ms).get(statistic)) is None:
         return "untested"
-    base_ms = (getattr(result.response_ms, statistic) or added.value) - added.value
+    total = valid_among(result.shown_ms).get(statistic, added)
+    base_ms = total.value - added.value
     negligible_ms = max(base_ms * stats.NEGLIGIBLE_PERCENT / 100, stats.NEGLIGIBLE_MS)
-    return stats.effect_of(added.interval, negligible_ms)
+    return stats.effect_of(added.ci95, negligible_ms)
 
 
 def configurations_of(rows: Sequence[TrialRow], ack: str) -> list[Configuration]:
@@ -242,12 +259,12 @@ def _summarize_trials(
     first = trials[0]
     status = worst_status(trials)
     timed = {name for name in STATISTICS if has_service_time(trials, name)}
-    response = _response(trials)
+    latencies = _latencies(trials)
+    added, disk_added = _added(trials, base), _added(trials, in_memory)
     others = sorted({name for row in trials for name in row.operations} - {first.operation})
     predicted, error_ms = _predict_latency(trials)
     notes = notes_on(trials)
-    fewest_uncorrected = min(row.uncorrected_samples for row in trials)
-    cost = _difference(trials, base)
+    uncorrected = sum(row.uncorrected_samples for row in trials)
     return Configuration(
         scenario=first.scenario,
         k=first.k,
@@ -266,64 +283,66 @@ def _summarize_trials(
         achieved_rate=_mean_rate([row.achieved_rate for row in trials]),
         errors=dict(sum((Counter(row.errors) for row in trials), Counter())),
         parity=max((row.parity.status for row in trials), key=PARITIES.index),
-        response_ms=response,
-        service_ms=_latency([row.service_ms for row in trials], timed),
-        send_delay_ms=_latency([row.send_delay_ms for row in trials], timed),
-        uncorrected_ms=_latency(
-            [row.uncorrected_ms for row in trials],
-            {name for name in timed if fewest_uncorrected >= samples_needed(trials)[name]},
+        response_ms=Latency(**_fields(latencies)),
+        service_ms=_part_of_latency(trials, "service", timed),
+        send_delay_ms=_part_of_latency(trials, "send_delay", timed),
+        uncorrected_ms=_part_of_latency(
+            trials,
+            "uncorrected",
+            {name for name in timed if uncorrected >= samples_needed(trials, name)},
         ),
         theory_ms=predicted,
         theory_mean_error_ms=error_ms,
-        residual_ms=_overhead(response, predicted),
-        cost_ms=cost,
-        disk_cost_ms=_difference(trials, in_memory) if in_memory else None,
+        residual_ms=_overhead(latencies, predicted),
+        cost_ms=_difference(added, trials, base),
+        disk_cost_ms=_difference(disk_added, trials, in_memory),
         operations={name: _operation(trials, base, name) for name in others},
         notes=[note.text for note in notes],
         remarks=notes,
         throughput=throughput_change(trials, base) if first.is_custom else None,
-        shown_ms=_shown(trials),
-        shown_cost_ms=_shown_cost(trials, base, cost),
+        shown_ms=latencies,
+        added_ms=added,
+        disk_added_ms=disk_added,
+        shown_cost_ms=added.get("mean"),
+        measured_s=sum(row.measured_s or row.duration_s for row in trials),
+        stalls_ms=[row.stall_ms for row in trials if row.stall_ms],
     )
 
 
-def _shown(trials: Sequence[TrialRow]) -> dict[str, Shown]:
-    latencies = {name: shown for name in STATISTICS if (shown := shown_latency(trials, name))}
-    if latencies and (longest := [ms for row in trials if (ms := row.response_ms.max)]):
-        # Whatever has distorted the highest percentile has distorted the maximum.
-        latencies["max"] = replace([*latencies.values()][-1], value=max(longest), ci95=None)
-    return latencies
+def _latencies(trials: Sequence[TrialRow]) -> dict[str, Figure]:
+    return {name: figure for name in FIGURES if (figure := latency_figure(trials, name))}
 
 
-def _shown_cost(
-    trials: Sequence[TrialRow], base: Sequence[TrialRow], cost: Difference | None
-) -> Shown | None:
-    """Return the added mean latency. If it is not valid, it has the mark of a distorted mean."""
-    if cost and (valid := cost.estimate("mean")):
-        return Shown(valid.value, valid.interval)
-    new, old = shown_latency(trials, "mean"), shown_latency(base, "mean")
-    if new and old and _pairs(trials, base):
-        return Shown(new.value - old.value, mark=new.mark or old.mark)
-    return None
+def _added(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> dict[str, Figure]:
+    return {name: figure for name in STATISTICS if (figure := added_figure(trials, base, name))}
 
 
-def _latency(latencies: Sequence[TrialLatency], valid: set[str]) -> Latency:
-    estimates = {name: _over_trials(latencies, name) for name in STATISTICS if name in valid}
-    largest = [trial.max for trial in latencies if trial.max is not None]
-    return Latency(**_fields(estimates), max=max(largest) if valid and largest else None)
+def _fields(figures: Mapping[str, Figure]) -> dict[str, Any]:
+    """Return the fields of a `Latency`, which has only the valid values."""
+    valid = valid_among(figures)
+    if valid and "max" in figures:
+        valid["max"] = figures["max"]
+    intervals = {name: valid[name].ci95 if name in valid else None for name in STATISTICS}
+    return {name: figure.value for name, figure in valid.items()} | {"ci95": intervals}
 
 
-def _fields(estimates: dict[str, Estimate | None]) -> dict[str, Any]:
-    """Return the fields of a `Latency` for these estimates."""
-    valid = {name: statistic for name, statistic in estimates.items() if statistic}
-    intervals = {name: valid[name].interval if name in valid else None for name in STATISTICS}
-    return {name: statistic.value for name, statistic in valid.items()} | {"ci95": intervals}
+def _difference(
+    added: Mapping[str, Figure], trials: Sequence[TrialRow], base: Sequence[TrialRow]
+) -> Difference | None:
+    if not valid_among(added):
+        return None
+    return Difference(**_fields(added), against=base[0].k, blocks=len(pairs_of(trials, base)))
 
 
-def _over_trials(latencies: Sequence[TrialLatency], name: str) -> Estimate | None:
-    values = [getattr(trial, name) for trial in latencies]
-    # An interval by Student's t may reach below 0, but a latency cannot.
-    return None if None in values else estimate(values).not_below(0.0)
+def _part_of_latency(
+    trials: Sequence[TrialRow], quantity: Quantity, valid: Collection[str]
+) -> Latency:
+    figures = {
+        name: Figure(part.value, part.estimate.interval)
+        for name in (*valid, "max")
+        if valid and (part := pooled(trials, name, quantity))
+    }
+    return Latency(**_fields(figures))
 
 
 def _mean_rate(rates: Sequence[float | None]) -> float | None:
@@ -343,31 +362,26 @@ def _predict_latency(trials: Sequence[TrialRow]) -> tuple[Latency, float | None]
     return predicted, wait.mean_error_ms(headline_ok) if headline_ok else None
 
 
-def _response(trials: Sequence[TrialRow]) -> Latency:
-    valid = {name for name in STATISTICS if refusal(trials, name) is None}
-    return _latency([row.response_ms for row in trials], valid)
-
-
 def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) -> Operation:
     """Return the results of a secondary operation, under the headline operation's rules."""
     rows = [with_headline(row, name) for row in trials]
+    latencies = _latencies(rows)
     operation = Operation(
         ok=sum(row.headline_ok for row in rows),
         errors=dict(sum((Counter(row.operations[name].errors) for row in rows), Counter())),
-        response_ms=_response(rows),
-        shown_ms=_shown(rows),
+        response_ms=Latency(**_fields(latencies)),
+        shown_ms=latencies,
     )
     if not trials[0].is_custom:
         return operation
-    fewest = min(row.headline_ok for row in rows)
-    needed = samples_needed(rows)
     base = [with_headline(row, name) for row in base]
-    cost = _difference(rows, base)
+    added = _added(rows, base)
     return replace(
         operation,
-        cost_ms=cost,
-        shown_cost_ms=_shown_cost(rows, base, cost),
-        too_few_for=tuple(statistic for statistic in STATISTICS if fewest < needed[statistic]),
+        cost_ms=_difference(added, rows, base),
+        added_ms=added,
+        shown_cost_ms=added.get("mean"),
+        too_few_for=tuple(name for name in STATISTICS if not has_enough_samples(rows, name)),
     )
 
 
@@ -379,7 +393,7 @@ def throughput_change(
     The interval is that of a ratio of means of paired values, by the delta method.
     """
     pairs = [
-        (new.achieved_rate or 0.0, old.achieved_rate or 0.0) for new, old in _pairs(trials, base)
+        (new.achieved_rate or 0.0, old.achieved_rate or 0.0) for new, old in pairs_of(trials, base)
     ]
     if not pairs or trials[0].users is None or refusal(trials, RATE) or refusal(base, RATE):
         return None
@@ -399,70 +413,14 @@ def throughput_change(
     )
 
 
-def _pairs(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> list[tuple[TrialRow, TrialRow]]:
-    """Return each trial with the baseline's trial of its block; none for the baseline itself."""
-    base_by_block = {row.block: row for row in base if row.key != trials[0].key}
-    return [(row, base_by_block[row.block]) for row in trials if row.block in base_by_block]
-
-
-def _overhead(response: Latency, predicted: Latency) -> Latency:
-    overheads: dict[str, Estimate | None] = {}
+def _overhead(latencies: Mapping[str, Figure], predicted: Latency) -> Latency:
+    overheads = {}
     for name in STATISTICS:
-        measured = response.estimate(name)
-        model = getattr(predicted, name)
-        overheads[name] = measured.shifted(-model) if measured and model is not None else None
+        measured, model_ms = latencies.get(name), getattr(predicted, name)
+        if measured and model_ms is not None:
+            overhead = Estimate(measured.value, measured.ci95).shifted(-model_ms)
+            overheads[name] = Figure(overhead.value, overhead.interval, measured.mark)
     return Latency(**_fields(overheads))
-
-
-def _difference(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> Difference | None:
-    """Return the paired difference from the baseline; None for the baseline, or if invalid.
-
-    Only blocks with a trial of both configurations count. The trials of a block ran consecutively
-    with the same arrivals, so slow drift of the machine cancels out.
-    """
-    pairs = _pairs(trials, base)
-    differences: dict[str, Estimate | None] = {
-        name: estimate(
-            [getattr(new.response_ms, name) - getattr(old.response_ms, name) for new, old in pairs]
-        )
-        for name in STATISTICS
-        if pairs and _is_due_to_store(trials, base, pairs, name)
-    }
-    if not differences:
-        return None
-    return Difference(**_fields(differences), against=base[0].k, blocks=len(pairs))
-
-
-def _is_due_to_store(
-    trials: Sequence[TrialRow],
-    base: Sequence[TrialRow],
-    pairs: Sequence[tuple[TrialRow, TrialRow]],
-    name: str,
-) -> bool:
-    """Whether the store, not the load generator or the machine, made a statistic differ.
-
-    On a busy machine 1 ms at k=0 is invalid, but 50 ms at k=3 still cost about 49 ms more: the
-    machine added at most that 1 ms.
-    """
-    if not (is_upper_bound(trials, name) and is_upper_bound(base, name)):
-        return False
-    difference_ms = sum(
-        getattr(new.response_ms, name) - getattr(old.response_ms, name) for new, old in pairs
-    )
-    new_ms = sum(_distortion_ms(new, name) for new, _ in pairs)
-    old_ms = sum(_distortion_ms(old, name) for _, old in pairs)
-    # Two measured lags cancel each other out, but an upper bound cancels nothing.
-    are_measured = worst_status([*trials, *base]) == "ok"
-    distortion_ms = new_ms - old_ms if are_measured else max(new_ms, old_ms)
-    is_valid = not (refusal(trials, name) or refusal(base, name))
-    return is_valid or abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
-
-
-def _distortion_ms(trial: TrialRow, name: str) -> float:
-    """An upper bound of what the generator and the machine added to a response time."""
-    if trial.status != "ok":
-        return getattr(trial.response_ms, name) or 0.0
-    return generator_ms(trial, name)
 
 
 def response_times(rows: Sequence[TrialRow], configuration: Configuration) -> LatencyCounts:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
+from orchestration.analysis.stats import level_of, samples_for
 from orchestration.analysis.wait import QuorumWait
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.goal import requests_needed
 from orchestration.config.limits import format_quorums
 from orchestration.config.thresholds import Threshold, nouns_of, parse_thresholds
-from orchestration.findings.threshold_results import level_of, samples_needed
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.text import exact
 
@@ -64,12 +64,12 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
         if not threshold.is_response_time:
             continue
         operation = threshold.operation or scenario.headline
-        needed = samples_needed(threshold.quantity)
+        needed = samples_for(threshold.quantity)
         requests = requests_needed(needed, shares.get(operation, 1.0), scenario.arrivals)
-        if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
+        if (needed_s := requests / scenario.rate_per_s / scenario.trials) > scenario.duration_s:
             noun = nouns_of(operation).plural if needed > 1 else nouns_of(operation).singular
             yield (
-                f"{risk}, because the {threshold.quantity} requires {needed:,} {noun} per trial. "
+                f"{risk}, because the {threshold.quantity} requires {needed:,} {noun} at each k. "
                 f"Pass --duration {math.ceil(needed_s)}s or more."
             )
 

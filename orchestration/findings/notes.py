@@ -8,13 +8,13 @@ import msgspec
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
 from orchestration.config.thresholds import nouns_of
-from orchestration.findings.validity import model_of, refusal, samples_needed, worst_status
+from orchestration.findings.validity import model_of, refusal, samples_of, worst_status
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import count, series
 from orchestration.trials.audit import excessive_send_lag
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from orchestration.engines.interface.replica_check import ReplicaParity
     from orchestration.runs.records import TrialRow
@@ -74,12 +74,6 @@ def _caveats(trials: Sequence[TrialRow]) -> Iterator[Reason]:
         yield Reason(Code.NO_MODEL, {"text": model})
 
 
-def why_missing(notes: Iterable[Note], statistic: str) -> str:
-    """Return why a statistic is not reported, as a clause."""
-    clauses = [note.clause for note in notes if statistic in note.missing]
-    return "; ".join(clauses) or Reason(Code.NO_VALUE).describe()
-
-
 def _missing(trials: Sequence[TrialRow]) -> list[Note]:
     refusals = {name: refused for name in STATISTICS if (refused := refusal(trials, name))}
     mean = refusals.get("mean")
@@ -95,12 +89,11 @@ def _missing(trials: Sequence[TrialRow]) -> list[Note]:
 
 def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
     """Yield a caveat on results of the first version, which required fewer samples."""
-    fewest = min(row.headline_ok for row in trials)
-    needed_then = samples_needed(trials)
+    samples = samples_of(trials)
     doubtful = [
         name
         for name, needed in SAMPLES_NEEDED.items()
-        if needed_then[name] <= fewest < needed and refusal(trials, name) is None
+        if samples < needed and refusal(trials, name) is None
     ]
     if doubtful:
         yield Reason(
@@ -110,7 +103,7 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
                 "statistic": doubtful[-1],
                 "needed": SAMPLES_NEEDED[doubtful[-1]],
                 "operations": nouns_of(trials[0].operation).plural,
-                "fewest": fewest,
+                "fewest": samples,
             },
         )
 

@@ -2,25 +2,13 @@
 
 from __future__ import annotations
 
-import math
-from decimal import Decimal
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
-from orchestration.analysis.intervals import Interval, compare_with_limit
-from orchestration.analysis.stats import (
-    FIGURES,
-    NS_PER_MS,
-    SAMPLES_NEEDED,
-    STATISTICS,
-    Estimate,
-    describe_ms,
-    estimate,
-    percentiles_ns,
-)
+from orchestration.analysis.stats import estimate
 from orchestration.config.limits import format_quorums
 from orchestration.config.quantities import Unit
 from orchestration.config.thresholds import (
@@ -30,18 +18,18 @@ from orchestration.config.thresholds import (
     quoted,
 )
 from orchestration.errors import OF_THRESHOLD, ExitCode
-from orchestration.findings.notes import why_missing
-from orchestration.findings.validity import many_errors_of, refusal, too_few_samples, with_headline
-from orchestration.findings.wording import labels, listed, with_interval
+from orchestration.findings.figure import TOO_LOW, UNRELIABLE, Figure
+from orchestration.findings.latencies import latency_figure, origin_of, why_not_measured
+from orchestration.findings.validity import with_headline
+from orchestration.findings.wording import labels, listed
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
+from orchestration.runs.records import ConfigurationKey
 from orchestration.text import decimals_for, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from orchestration.findings.configurations import Configuration
-    from orchestration.load.contract.histogram import LatencyCounts
     from orchestration.runs.records import TrialRow
 
 
@@ -49,6 +37,8 @@ if TYPE_CHECKING:
 RunResult = Literal["passed", "failed", "unclear", "unknown"]
 _WORST_FIRST: Final[tuple[ThresholdStatus, ...]] = ("breached", "unknown", "unclear", "passed")
 NAMES_SUGGESTED: Final = 3
+# A throughput or an error rate is valid even if the store was overloaded or the machine was busy.
+_WITH_VALID_COUNTS: Final = frozenset({"ok", "saturated", "machine-bound"})
 
 
 class Check(ConfigurationKey, frozen=True, kw_only=True):
@@ -59,6 +49,7 @@ class Check(ConfigurationKey, frozen=True, kw_only=True):
         ci95: its 95% confidence interval.
         reason: why there is no value.
         obstacle: the same in short: the status of the configuration, or the missing statistic.
+        figure: the value that was tested, even if it is not valid.
     """
 
     status: ThresholdStatus
@@ -66,13 +57,7 @@ class Check(ConfigurationKey, frozen=True, kw_only=True):
     ci95: tuple[float, float] | None = None
     reason: str = ""
     obstacle: str = ""
-
-
-class _Unmeasured(NamedTuple):
-    """Why a threshold has no value to check: `Check.obstacle`, and a clause with the details."""
-
-    obstacle: str
-    details: str
+    figure: Figure | None = None
 
 
 class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -111,13 +96,7 @@ def evaluate(
     rows: Sequence[TrialRow],
     planned: Sequence[int] = (),
 ) -> ThresholdResult:
-    """Evaluate one threshold, at its own values of k or else at all that were ``planned``.
-
-    The status is ``unknown`` if a selected configuration has no valid result. It is ``unclear`` if
-    the limit lies within the 95% interval, so that another run might fall on the other side. A
-    saturated configuration breaches every upper bound on latency, because its queue grows without
-    limit.
-    """
+    """Evaluate one threshold, at its own values of k or else at all that were ``planned``."""
     wanted = threshold.quorums
     no_request = why_no_request(threshold, rows)
     checks = [
@@ -175,135 +154,64 @@ def _why_absent(wanted: Sequence[int], measured: set[int]) -> str:
 
 
 def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]) -> Check:
-    value = _measure(threshold, configuration, trials)
-    if isinstance(value, _Unmeasured):
-        is_latency_limit = threshold.is_response_time and threshold.is_upper_bound
-        return Check(
-            **asdict(configuration.key),
-            status="breached"
-            if is_latency_limit and configuration.status == "saturated"
-            else "unknown",
-            reason=f"{value.obstacle}: {value.details}",
-            obstacle=value.obstacle,
-        )
-    ends = value.value, *(value.interval or ())
-    result = compare_with_limit(Interval(min(ends), max(ends)), threshold.is_met_by)
-    status: ThresholdStatus = "unclear" if result == "unknown" else result
-    return Check(
-        **asdict(configuration.key), status=status, measured=value.value, ci95=value.interval
-    )
-
-
-def _measure(
-    threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
-) -> Estimate | _Unmeasured:
-    """Return the configuration's result in the threshold's unit, or why there is none."""
+    obstacle, details = str(configuration.status), configuration.reason
     if threshold.is_response_time:
+        name = threshold.quantity
         operation = threshold.request or threshold.operation or configuration.operation
-        latency = _response_time(threshold, operation, configuration, trials)
-        # The successes understate the latency, so they can breach a limit but not pass it.
-        is_met = isinstance(latency, Estimate) and threshold.is_met_by(latency.value)
-        if is_met and (errors := many_errors_of(trials, operation)):
-            return _Unmeasured("too many errors", errors.describe())
-        return latency
-    value = _rate(configuration, trials) if threshold.quantity == "rate" else _error_percent(trials)
-    if not _is_valid(threshold, configuration, value):
-        return _Unmeasured(configuration.status, configuration.reason)
-    return value or _Unmeasured("no data", Reason(Code.NONE_FINISHED).describe())
+        if operation != configuration.operation:
+            trials = [with_headline(row, operation) for row in trials]
+        figure = latency_figure(trials, name)
+        if configuration.status == "ok":
+            reasons = figure.reasons if figure else why_not_measured(trials, name)
+            has_errors = any(reason.code == Code.MANY_ERRORS for reason in reasons)
+            obstacle = "too many errors" if has_errors else f"no {name}"
+            details = "; ".join(reason.describe(trials[0].engine) for reason in reasons)
+    else:
+        figure = (_rate if threshold.quantity == "rate" else _error_percent)(configuration, trials)
+        if figure is None and configuration.status in _WITH_VALID_COUNTS:
+            obstacle, details = "no data", Reason(Code.NONE_FINISHED).describe()
+    status = figure.check(threshold.is_met_by) if figure else "unknown"
+    check = Check(**asdict(configuration.key), status=status, figure=figure)
+    if figure is None or status == "unknown" or figure.is_growing:
+        return replace(check, reason=f"{obstacle}: {details}", obstacle=obstacle)
+    return replace(check, measured=figure.value, ci95=figure.ci95)
 
 
-def _is_valid(
-    threshold: Threshold, configuration: Configuration, measured: Estimate | None
-) -> bool:
-    """Whether a throughput or an error rate is valid, which does not require the status ok.
+def _error_percent(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | None:
+    """Return the percentage of scheduled requests that failed.
 
-    Both are valid if the store was overloaded or the machine was busy. The errors of an invalid
-    configuration can breach a threshold but not pass it, because some may not have been counted.
+    In an invalid configuration it is a lower bound, because some may not have been counted.
     """
-    if (
-        configuration.status == "invalid"
-        and threshold.quantity == "errors"
-        and measured is not None
-    ):
-        return not threshold.is_met_by(measured.value)
-    return configuration.status in {"ok", "saturated", "machine-bound"}
-
-
-def _error_percent(trials: Sequence[TrialRow]) -> Estimate | None:
-    """Return the percentage of scheduled requests that failed."""
     succeeded = sum(row.samples for row in trials)
     failed = sum(sum(row.errors.values()) + row.dropped + row.unfinished for row in trials)
-    return Estimate(100 * failed / (succeeded + failed), None) if succeeded + failed else None
+    if not succeeded + failed:
+        return None
+    mark = TOO_LOW if configuration.status == "invalid" else _mark_of_count(configuration)
+    return Figure(100 * failed / (succeeded + failed), mark=mark, origin=origin_of(trials))
 
 
-def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Estimate | None:
+def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | None:
     """Return the achieved rate.
 
     If the store kept up with an open loop, this is the planned rate minus failures. The number of
     responses in the window varies with the requests in flight at its ends, so at a planned rate of
     100/s, noise would decide "rate >= 100/s".
     """
+    rates = [row.achieved_rate for row in trials if row.achieved_rate is not None]
     if (
         configuration.rate is not None
         and configuration.status in {"ok", "machine-bound"}
         and all(row.offered for row in trials)
     ):
-        return estimate([configuration.rate * row.samples / row.offered for row in trials])
-    rates = [row.achieved_rate for row in trials if row.achieved_rate is not None]
-    return estimate(rates) if len(rates) == len(trials) else None
+        rates = [configuration.rate * row.samples / row.offered for row in trials]
+    if len(rates) < len(trials):
+        return None
+    rate, mark = estimate(rates), _mark_of_count(configuration)
+    return Figure(rate.value, None if mark else rate.interval, mark, origin=origin_of(trials))
 
 
-def _response_time(
-    threshold: Threshold, operation: str, configuration: Configuration, trials: Sequence[TrialRow]
-) -> Estimate | _Unmeasured:
-    name = threshold.quantity
-    if configuration.status != "ok":
-        return _Unmeasured(configuration.status, configuration.reason)
-    reported = name if name in FIGURES else _next_lower(name)
-    if threshold.request or operation != configuration.operation:
-        rows = [with_headline(row, operation) for row in trials]
-        if refused := refusal(rows, reported):
-            return _Unmeasured(f"no {reported}", refused.why(rows[0].engine))
-    else:
-        value: float | None = getattr(configuration.response_ms, reported)
-        if value is None:
-            return _Unmeasured(f"no {reported}", why_missing(configuration.remarks, reported))
-        if reported == name:
-            return Estimate(value, configuration.response_ms.ci95.get(name))
-    parts = [row.operations.get(operation) or OperationRow() for row in trials]
-    fewest = min(part.ok for part in parts)
-    needed = samples_needed(name)
-    if fewest < needed:
-        return _Unmeasured(f"no {name}", too_few_samples(operation, fewest, needed).describe())
-    values = [_value_ms(response_histogram(part), name) for part in parts]
-    return Estimate(max(values), None) if name == "max" else estimate(values).not_below(0.0)
-
-
-def samples_needed(quantity: str) -> int:
-    """The samples per trial that a statistic needs: 1,000 for p99, 10,000 for p99.9."""
-    if not (level := level_of(quantity)):
-        return SAMPLES_NEEDED.get(quantity, 1)
-    return math.ceil(SAMPLES_NEEDED["p99"] / (100 - level))
-
-
-def level_of(quantity: str) -> Decimal | None:
-    """99.9 for p99.9; None for a quantity that is not a percentile."""
-    return Decimal(quantity[1:]) if quantity[1:2].isdigit() else None
-
-
-def _next_lower(percentile: str) -> str:
-    """The nearest reported statistic below a percentile, p99 for p99.9; it has to be valid too."""
-    level = level_of(percentile) or 0
-    lower = [
-        name for name in STATISTICS if (other_level := level_of(name)) and other_level <= level
-    ]
-    return lower[-1] if lower else STATISTICS[0]
-
-
-def _value_ms(histogram: LatencyCounts, name: str) -> float:
-    if (level := level_of(name)) is None:
-        return float(describe_ms(histogram)[name] or 0.0)
-    return percentiles_ns(histogram, [float(level)])[0] / NS_PER_MS
+def _mark_of_count(configuration: Configuration) -> str:
+    return "" if configuration.status in _WITH_VALID_COUNTS else UNRELIABLE
 
 
 # --------------------------------------------------------------------------------------------------
@@ -343,9 +251,9 @@ def details(outcome: ThresholdResult) -> str:
 
 def _describe_value(check: Check, outcome: ThresholdResult) -> str:
     """Return "45.2 ±1.3 ms", and whether the limit lies within that interval."""
-    measured = Estimate(check.measured or 0.0, check.ci95)
+    measured = check.figure or Figure(0.0)
     unit = " ms" if outcome.unit == "ms" else outcome.unit
-    text = with_interval(measured, _decimals(measured.value, outcome)) + unit
+    text = measured.text(_decimals(measured.value, outcome), margin=True) + unit
     return f"{text} (the 95% CI includes the limit)" if check.status == "unclear" else text
 
 

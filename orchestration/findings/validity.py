@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 from functools import lru_cache
+from statistics import fmean
 from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
 
 from msgspec.structs import replace
 
 from orchestration.analysis.links import same_links
-from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED, describe_ms
+from orchestration.analysis.stats import (
+    FIRST_SAMPLES_BEYOND,
+    STATISTICS,
+    describe_ms,
+    level_of,
+    samples_for,
+)
 from orchestration.analysis.wait import choose_wait, steady_spacing_ms
 from orchestration.config.thresholds import nouns_of
+from orchestration.findings.pooled import pooled
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.runs.records import (
@@ -24,12 +32,13 @@ from orchestration.trials.audit import (
     ACCOUNTED_SHARE,
     ERROR_SHARE,
     FOREIGN_SHARE,
+    generator_ms,
     generator_share,
     has_many_errors,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
     from orchestration.analysis.search import Answer
     from orchestration.analysis.wait import QuorumWait
@@ -41,7 +50,7 @@ if TYPE_CHECKING:
 # Whether a statistic of a configuration is valid. Reports and comparisons share this rule, so that
 # no comparison uses a value that a report marks.
 
-Because = Literal["stamp", "operations", "samples", "generator", "absent"]
+Because = Literal["stamp", "operations", "samples", "absent", "failures", "generator"]
 RATE = "achieved_rate"
 TRIAL_STATUSES: tuple[TrialStatus, ...] = get_args(TrialStatus)
 # On a busy machine latencies are invalid, but the store did achieve the rate.
@@ -52,9 +61,9 @@ class Refusal(NamedTuple):
     """Why a statistic is not valid.
 
     Attributes:
-        because: A trial was not ok, had too few samples, or did not record the statistic; the load
-            generator caused too much of it; or the trials measured different operations, whose
-            latencies cannot be combined.
+        because: A trial was not ok; the trials measured different operations, had too few samples
+            or did not record the statistic; too many of these requests failed; or the load
+            generator caused too much of it.
     """
 
     because: Because
@@ -65,22 +74,8 @@ class Refusal(NamedTuple):
         return "; ".join(reason.describe(engine) for reason in self.reasons)
 
 
-def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
-    operations = nouns_of(operation).plural
-    if not fewest:
-        return Reason(Code.NO_SAMPLES, {"operations": operations})
-    return Reason(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})
-
-
 def worst_status(trials: Sequence[TrialRow]) -> TrialStatus:
     return max((row.status for row in trials), key=TRIAL_STATUSES.index)
-
-
-def metric_of(row: TrialRow, name: str) -> float | None:
-    """Return one metric of a trial: a response time in ms, or its `RATE`."""
-    source = row if name == RATE else row.response_ms
-    value: float | None = getattr(source, name)
-    return value
 
 
 def with_headline(row: TrialRow, name: str) -> TrialRow:
@@ -103,13 +98,21 @@ def _latency_in(encoded: str) -> TrialLatency:
     return TrialLatency(**describe_ms(histogram))
 
 
-def samples_needed(trials: Sequence[TrialRow]) -> Mapping[str, int]:
-    """Return the samples per trial that each statistic of a configuration requires.
+def samples_of(trials: Sequence[TrialRow]) -> int:
+    return sum(row.headline_ok for row in trials)
+
+
+def samples_needed(trials: Sequence[TrialRow], name: str) -> int:
+    """Return how many samples a statistic requires, in all these trials together.
 
     Trials of the first version keep its smaller numbers, so that published results stay valid.
     """
-    is_first = any(row.is_of_first_version for row in trials)
-    return FIRST_SAMPLES_NEEDED if is_first else SAMPLES_NEEDED
+    is_first = name in STATISTICS and any(row.is_of_first_version for row in trials)
+    return samples_for(name, FIRST_SAMPLES_BEYOND) if is_first else samples_for(name)
+
+
+def has_enough_samples(trials: Sequence[TrialRow], name: str) -> bool:
+    return samples_of(trials) >= samples_needed(trials, name)
 
 
 def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
@@ -120,21 +123,51 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
         name: A response time's statistic, or `RATE`.
     """
     status = worst_status(trials)
-    fewest = min(row.headline_ok for row in trials)
-    needed = samples_needed(trials).get(name, 1)
-    is_rate = name == RATE
-    late = 0.0 if is_rate else generator_share(trials, name)
-    if status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}):
+    if status not in (STATUSES_WITH_VALID_RATE if name == RATE else {"ok"}):
         return Refusal("stamp", reasons_of(trials, status))
-    if not is_rate and len({row.operation for row in trials}) > 1:
+    if not has_enough_samples(trials, name):
+        return Refusal("samples", [_too_few_samples(trials, name)])
+    if name == RATE:
+        is_absent = any(row.achieved_rate is None for row in trials)
+        return Refusal("absent", [Reason(Code.NO_VALUE)]) if is_absent else None
+    return _latency_refusal(trials, name)
+
+
+def _latency_refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
+    if len({row.operation for row in trials}) > 1:
         return Refusal("operations", [Reason(Code.MIXED_OPERATIONS)])
-    if fewest < needed:
-        return Refusal("samples", [too_few_samples(trials[0].operation, fewest, needed)])
-    if late > FOREIGN_SHARE:
-        return Refusal("generator", [Reason(Code.LAG_IN_STATISTIC, {"share": late})])
-    if any(metric_of(row, name) is None for row in trials):
+    if (latency := pooled(trials, name)) is None:
         return Refusal("absent", [Reason(Code.NO_VALUE)])
+    if errors := many_errors_of(trials, trials[0].operation):
+        return Refusal("failures", [errors])
+    if (late_ms := generator_part_ms(trials, name)) > FOREIGN_SHARE * latency.value:
+        share = late_ms / max(latency.value, late_ms)
+        return Refusal("generator", [Reason(Code.LAG_IN_STATISTIC, {"share": share})])
     return None
+
+
+def _too_few_samples(trials: Sequence[TrialRow], name: str) -> Reason:
+    operations = nouns_of(trials[0].operation).plural
+    if not (samples := samples_of(trials)):
+        return Reason(Code.NO_SAMPLES, {"operations": operations})
+    needed = samples_needed(trials, name)
+    return Reason(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": samples})
+
+
+def generator_part_ms(trials: Sequence[TrialRow], name: str) -> float:
+    """Return how much the load generator has added to a statistic; 0 if that is unknown."""
+    response, service = pooled(trials, name), pooled(trials, name, "service")
+    if response is None or service is None:
+        return 0.0
+    return generator_ms(response.value, service.value, _receive_delay_ms(trials, name))
+
+
+def _receive_delay_ms(trials: Sequence[TrialRow], name: str) -> float:
+    """It has no histogram, so a percentile such as p99.9 uses the next lower one that is stored."""
+    if (level := level_of(name)) is not None:
+        lower = [stored for stored in STATISTICS if (level_of(stored) or 0) <= level]
+        name = lower[-1]
+    return fmean(getattr(row.receive_delay_ms, name) or 0.0 for row in trials)
 
 
 def many_errors_of(trials: Sequence[TrialRow], operation: str) -> Reason | None:
@@ -165,9 +198,8 @@ def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
     refused = refusal(trials, name)
     if refused is not None and refused.because != "generator":
         return False
-    service_ms = sum(getattr(row.service_ms, name) or 0.0 for row in trials)
-    late_ms = sum(getattr(row.receive_delay_ms, name) or 0.0 for row in trials)
-    return late_ms <= FOREIGN_SHARE * service_ms
+    service = pooled(trials, name, "service")
+    return service is not None and _receive_delay_ms(trials, name) <= FOREIGN_SHARE * service.value
 
 
 def reasons_of(trials: Sequence[TrialRow], status: TrialStatus) -> list[Reason]:
@@ -206,11 +238,12 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
         return "missed"
     checked = row if row.status == "invalid" else replace(row, status="ok")
     refused = refusal([checked], name)
-    if refused is not None and refused.because != "generator":
+    if refused is not None and refused.because not in {"failures", "generator"}:
         return "void"
     if objective.is_met_by(getattr(row.response_ms, name)):
         return "missed" if many_errors_of([row], row.operation) else "met"
-    return "generator-bound" if is_late or refused is not None else "missed"
+    is_late |= generator_share(row, name) > FOREIGN_SHARE
+    return "generator-bound" if is_late else "missed"
 
 
 def _has_kept_up(row: TrialRow) -> bool:

@@ -7,13 +7,12 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import ABSENT, count, decimals_for, exact, fixed, plural
+from orchestration.text import count, decimals_for, exact, fixed, plural
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from orchestration.analysis.stats import Estimate
     from orchestration.engines.interface.engine import Engine
     from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.findings.configurations import Configuration, ThroughputChange
@@ -295,27 +294,3 @@ def listed(named: Collection[ConfigurationKey], *, among: Sequence[Configuration
         return f"k={', '.join(str(key.k) for key in among if key in named)}"
     names = zip(among, labels(among), strict=True)
     return "; ".join(name for key, name in names if key in named)
-
-
-# --------------------------------------------------------------------------------------------------
-# Formats estimates with their confidence intervals.
-
-
-def with_interval(estimate: Estimate | None, decimals: int, *, sign: bool = False) -> str:
-    """Return "50.2 ±1.3"; without the interval for one trial, a dash for None.
-
-    An interval that was cut off at 0 is not symmetric: "23.7 (0.0 to 59.8)".
-    """
-    if estimate is None:
-        return ABSENT
-    text = fixed(estimate.value, decimals, sign=sign)
-    half = estimate.half_width
-    if estimate.interval is None or half is None:
-        return text
-    low, high = estimate.interval
-    if low == 0.0 and estimate.value < half:
-        return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
-    # A margin that is rounded to 0 would claim that there is no uncertainty.
-    if half:
-        half = max(half, 10.0**-decimals)
-    return f"{text} ±{fixed(half, decimals)}"

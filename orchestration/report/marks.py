@@ -1,39 +1,34 @@
-"""Prints and draws marked values, and explains their marks."""
+"""Draws marked figures, and explains their marks."""
 
 import re
 from collections.abc import Iterable
 from typing import Any, Final
 
-from orchestration.analysis.stats import Estimate
-from orchestration.findings.shown import TOO_HIGH, TOO_LOW, UNRELIABLE, Shown
-from orchestration.findings.wording import with_interval
+from orchestration.findings.figure import NOT_MEASURED, TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
 from orchestration.runs.reasons import Code, Reason, merge_reasons
-from orchestration.text import ABSENT, series
+from orchestration.text import series
 
 DIRECTIONS: Final = {TOO_HIGH: "too high", TOO_LOW: "a lower bound", UNRELIABLE: "unreliable"}
 LEGEND: Final = (
-    "Latency in ms, with its 95% confidence margin (±). A value with * is too high, one with ^ is "
-    "a lower bound, and one with ? is unreliable. A dash means too few samples."
+    "Latency in ms, with its 95% confidence margin (±) or interval. A value with * is too high, "
+    "one with ^ is a lower bound, and one with ? is unreliable. A dash means too few samples."
 )
+ORIGINS: Final = {
+    "derived": "These values are derived. With --quick, only k=0 was run, and each other k adds "
+    "the time to the k-th acknowledgment.",
+    "estimated": "These values are estimated from live traffic, not measured at that k.",
+}
 
 
-def marked(shown: Shown | None, decimals: int, *, sign: bool = False, margin: bool = False) -> str:
-    """Return "3.4" or "3.4*", and with `margin` "3.4 ±0.2"; a dash for None."""
-    if shown is None:
-        return ABSENT
-    value = Estimate(shown.value, shown.ci95 if margin else None)
-    return with_interval(value, decimals, sign=sign) + shown.mark
-
-
-def point_style(shown: Shown, colour: str) -> dict[str, Any]:
+def point_style(shown: Figure, colour: str) -> dict[str, Any]:
     """Return matplotlib's options for a point, which is hollow if its value is marked."""
     return {"color": colour, "mfc": "white" if shown.mark else colour, "mew": 1.5, "zorder": 4}
 
 
 def cautions(
-    values: Iterable[tuple[str, Shown | None]], engine: str = "", *, remedied: Iterable[Code] = ()
+    values: Iterable[tuple[str, Figure | None]], engine: str = "", *, remedied: Iterable[Code] = ()
 ) -> list[Caution]:
     """Return one warning per cause of the marks. Each value comes with its place, such as "k=0".
 
@@ -59,3 +54,9 @@ def cautions(
         cause = f"{places}: the measured latency is {DIRECTIONS[mark]}, because {why}."
         warnings.append(Caution(cause, " ".join(sorted(remedies)), mark))
     return warnings
+
+
+def origin_notes(figures: Iterable[Figure | None]) -> list[Caution]:
+    """Explain the figures that were not measured."""
+    origins = {figure.origin for figure in figures if figure}
+    return [Caution(text, mark=NOT_MEASURED) for name, text in ORIGINS.items() if name in origins]

@@ -63,7 +63,7 @@ def planned_pilot(request: SweepRequest, scenario: Scenario) -> Pilot | None:
 
 
 def rates_of(scenario: Scenario, pilot: Pilot) -> list[float]:
-    """Return the scenario's rate, and the lower ones at which a trial still has a median."""
+    """Return the scenario's rate, and the lower ones at which the trials still have a median."""
     highest = scenario.rate_per_s or pilot.default_rate_per_s
     longest_s = LONGEST_TRIAL_S if pilot.may_lengthen else scenario.duration_s or 0.0
     lowest = _requests_for(scenario, "p50") / longest_s
@@ -101,9 +101,11 @@ def duration_at(rate_per_s: float, requests: Sequence[float]) -> float:
 
 
 def _requests_for(scenario: Scenario, percentile: str) -> float:
+    """Return how many requests each trial needs, so that all of them give this percentile."""
     share = scenario.shares[scenario.headline]
+    requests = requests_needed(SAMPLES_NEEDED[percentile], share, scenario.arrivals)
     # The first or the last request of a schedule may fall outside the measured period.
-    return requests_needed(SAMPLES_NEEDED[percentile], share, scenario.arrivals) + 1
+    return requests / scenario.trials + 1
 
 
 def probes_of(scenario: Scenario) -> list[PlannedTrial]:
@@ -147,7 +149,7 @@ def _own_strain(row: TrialRow) -> float:
     strain = contention_strain(row, row.contention_share or 0.0)
     if row.machine.busy is not None and row.machine.busy < IDLE_SHARE:
         return strain
-    strain = max(strain, generator_share([row], "p50") / FOREIGN_SHARE)
+    strain = max(strain, generator_share(row, "p50") / FOREIGN_SHARE)
     return max(strain, 2 * LIMIT) if row.cause.code == Code.SEND_LAG else strain
 
 

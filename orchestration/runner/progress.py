@@ -11,6 +11,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, TextColumn
 from rich.progress import Progress as Bar
 from rich.text import Text
 
+from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.config.limits import format_duration
 from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.interface.status import Positions
@@ -18,7 +19,7 @@ from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runs.records import TrialRow
 from orchestration.system.terminal import silent_console, wrapped
-from orchestration.text import ABSENT, count, exact, fixed, ms
+from orchestration.text import ABSENT, count, exact, fixed, ms, seconds
 
 REFRESH_PER_S = 4
 # The planned pace weighs as much as this many finished steps, so that one slow first step does not
@@ -200,12 +201,12 @@ def _quorum(trial: PlannedTrial) -> str:
 
 def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
     """Return a trial's rate and latency, and what went wrong if anything did."""
-    parts = [
-        _name(trial),
-        f"{fixed(row.achieved_rate or 0.0, 1)}/s",
-        f"p50 {_ms(row.response_ms.p50)}",
-        f"p99 {_ms(row.response_ms.p99)}",
-    ]
+    parts = [_name(trial), f"{fixed(row.achieved_rate or 0.0, 1)}/s"]
+    for name, otherwise in (("p50", "mean"), ("p99", "max")):
+        shown = name if row.headline_ok >= SAMPLES_NEEDED[name] else otherwise
+        parts.append(f"{shown} {_ms(getattr(row.response_ms, shown))}")
+    if row.stall_ms:
+        parts.append(f"stalled for {seconds(row.stall_ms / 1_000)}")
     if errors := sum(row.errors.values()):
         parts.append(count(errors, "error"))
     if row.status != "ok":

@@ -72,7 +72,7 @@ _READ_LOGS: Final = "Look for the cause in the logs in the run's folder."
 _MORE_PROCESSES: Final = "Reduce the load, or spread it over more --processes."
 _IDLE_MACHINE: Final = "Stop other programs, or try --pin."
 _LOWER_RATE: Final = "Lower --rate, or find the highest sustainable rate with quorumeter saturate."
-_LONGER_TRIALS: Final = "Increase --duration to collect more samples."
+_LONGER_TRIALS: Final = "Increase --duration or --trials to collect more samples."
 _CONTENTION: Final = "nodes spent about {share:%} of the mean service time waiting for a CPU"
 
 _WORDINGS: Final[Mapping[str, _Wording]] = {
@@ -149,15 +149,14 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.OTHER: _Wording("{text}"),
     Code.UNRECORDED: _Wording("a trial was rejected without a recorded reason"),
     Code.MIXED_OPERATIONS: _Wording("the trials measured different operations"),
-    Code.NO_SAMPLES: _Wording("one trial had no {operations}", _LONGER_TRIALS),
+    Code.NO_SAMPLES: _Wording("the trials had no {operations}", _LONGER_TRIALS),
     Code.FEW_SAMPLES: _Wording(
-        "it requires {needed} {operations} per trial, and the smallest trial had {fewest}",
+        "it requires {needed} {operations}, and the trials had {fewest}",
         _LONGER_TRIALS,
     ),
     Code.FEW_SAMPLES_THEN: _Wording(
         "{statistics} may be slightly too low. The version that measured this run needed fewer "
-        "samples: today {statistic} takes {needed} {operations} per trial, and the smallest trial "
-        "had {fewest}"
+        "samples: today {statistic} takes {needed} {operations}, and the trials had {fewest}"
     ),
     Code.LAG_IN_STATISTIC: _Wording(
         "scheduling lag in the load generator made up {share:%} of it", _IDLE_MACHINE

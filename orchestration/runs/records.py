@@ -184,12 +184,14 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         node_ids: the names of the nodes that the run started, by URL. Their logs have the same
             names.
         own_exit_code: the exit code that a locustfile set, which the run ignores; absent if 0.
+        stall_ms: the length of the longest stall; absent if there was none.
         status: the status.
         reason: why the status is not ``ok``, for people.
         reason_code: the reason for programs, as a code from ``orchestration/runs/reasons.py``.
         reason_values: the values of that code. Both are empty if the status is ``ok``.
         engine_settings: from the manifest, such as "synchronous_standbys=FIRST".
         is_of_first_version: whether the first version measured it, which needed fewer samples.
+        is_derived: whether a quick sweep computed it from the trial at k=0.
     """
 
     scenario: str
@@ -243,12 +245,14 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     parity: Parity = Parity("error")
     node_ids: dict[str, str] = {}
     own_exit_code: int = 0
+    stall_ms: float = 0.0
     status: TrialStatus = msgspec.field(default="ok", name="stamp")
     reason: str = ""
     reason_code: str = ""
     reason_values: dict[str, Value] = {}
     engine_settings: tuple[str, ...] = ()
     is_of_first_version: bool = False
+    is_derived: bool = False
 
     def __post_init__(self) -> None:
         """Raise ValueError for impossible values, so that a damaged file is noticed."""
@@ -460,6 +464,10 @@ class Run(msgspec.Struct, frozen=True):
     locust_pages: frozenset[str] = frozenset()
     """The paths of Locust's own reports, relative to the run's folder."""
 
+    def __post_init__(self) -> None:
+        if self.manifest.settings.is_quick:
+            force_setattr(self, "rows", [replace(row, is_derived=row.k > 0) for row in self.rows])
+
     def locust_page(self, row: TrialRow) -> str:
         """Return the path of Locust's own report of a trial, or "" if the run has none."""
         # Only the trials of a search have their rate in their folder's name.
@@ -484,9 +492,13 @@ class Run(msgspec.Struct, frozen=True):
 
 def response_histogram(part: OperationRow) -> LatencyCounts:
     """Return the histogram of an operation's response times."""
+    return stored_histogram(part.histograms.get("response", ""))
+
+
+def stored_histogram(encoded: str) -> LatencyCounts:
     try:
-        return decode_histogram(part.histograms["response"])
-    except (KeyError, ValueError) as error:
+        return decode_histogram(encoded)
+    except ValueError as error:
         raise UnreadableRunError(
             f"The histogram of a trial is damaged ({error}). Remove that trial's line from "
             "trials.jsonl to report the other trials."

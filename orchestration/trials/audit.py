@@ -5,7 +5,6 @@ that the load generator, the machine, the schedule or the data were not as plann
 """
 
 import math
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -67,6 +66,7 @@ class Evidence:
             times, or wait for each other's locks.
         has_think_time: whether its users may pause between requests by design.
         is_pgbench: whether the load is from pgbench, whose only failures are conflicts.
+        stall_ms: the length of the longest stall, or 0.
     """
 
     offered: int
@@ -98,6 +98,7 @@ class Evidence:
     is_custom: bool = False
     has_think_time: bool = False
     is_pgbench: bool = False
+    stall_ms: float = 0.0
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -123,24 +124,22 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
     return "ok", None
 
 
-def generator_share(trials: Sequence[Evidence | TrialRow], name: str) -> float:
-    """The share of a response time that the load generator has added, 0 to 1.
-
-    It sends requests late (response time minus service time), and may read answers late. `name` is
-    a statistic, such as "p99"; with several trials the result is the share of its mean.
-    """
-    total_ms = sum(getattr(trial.response_ms, name) or 0.0 for trial in trials)
-    late_ms = sum(generator_ms(trial, name) for trial in trials)
-    return min(max(late_ms / total_ms, 0.0), 1.0) if total_ms else 0.0
+def generator_share(trial: Evidence | TrialRow, name: str) -> float:
+    """The share of a statistic, such as "p99", that the load generator has added; 0 to 1."""
+    response_ms = getattr(trial.response_ms, name)
+    late_ms = generator_ms(
+        response_ms, getattr(trial.service_ms, name), getattr(trial.receive_delay_ms, name)
+    )
+    return min(max(late_ms / response_ms, 0.0), 1.0) if response_ms else 0.0
 
 
-def generator_ms(trial: Evidence | TrialRow, name: str) -> float:
-    """What the load generator has added to a response time; 0 if unknown."""
-    response_ms, service_ms = getattr(trial.response_ms, name), getattr(trial.service_ms, name)
+def generator_ms(
+    response_ms: float | None, service_ms: float | None, receive_delay_ms: float | None
+) -> float:
+    """What the load generator has added by sending requests and reading answers late, if known."""
     if response_ms is None or service_ms is None:
         return 0.0
-    late_ms: float = response_ms - service_ms + (getattr(trial.receive_delay_ms, name) or 0.0)
-    return late_ms
+    return response_ms - service_ms + (receive_delay_ms or 0.0)
 
 
 def core_wait_share(evidence: Evidence) -> float | None:
@@ -276,7 +275,7 @@ def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
         share = pause_ms / (pause_ms + mean_ms)
         return "generator-bound", Reason(Code.CLIENT_PAUSES, {"pause_ms": pause_ms, "share": share})
     shares = [
-        generator_share([evidence], name)
+        generator_share(evidence, name)
         for name, needed in SAMPLES_NEEDED.items()
         if evidence.headline_ok >= needed
     ]
@@ -332,7 +331,8 @@ def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
         return "saturated", Reason(Code.UNFINISHED, {"completed": completed, "offered": offered})
     growth = evidence.open_at_end - evidence.open_at_start
     is_growing = evidence.open_at_end > BACKLOG_RATIO * evidence.usually_open + LEAST_BACKLOG
-    if is_growing and growth > (1 - ACCOUNTED_SHARE) * offered:
+    # The backlog of a stall is no overload, even if the trial ends before the stall does.
+    if is_growing and growth > (1 - ACCOUNTED_SHARE) * offered and not evidence.stall_ms:
         return "saturated", Reason(Code.BACKLOG, {"open": evidence.open_at_end, "growth": growth})
     return None
 

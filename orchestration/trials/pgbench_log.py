@@ -21,6 +21,7 @@ from orchestration.load.contract.results import (
     TimelineRow,
     TrialResult,
 )
+from orchestration.load.contract.silences import Silences
 
 US_PER_S: Final = 1_000_000
 NS_PER_US: Final = 1_000
@@ -136,6 +137,7 @@ class LogRecorder:
         self._open_at_start = self._open_at_end = 0
         self._pauses = self._paused_us = self._queued = 0
         self._fastest_ms: dict[str, float] = {}
+        self._silences = Silences()
 
     @property
     def window_us(self) -> tuple[int, int]:
@@ -193,6 +195,7 @@ class LogRecorder:
             queued=self._queued,
             connections=sum(len(thread.free_us) for thread in self._threads),
             fastest_ms=self._fastest_ms,
+            silences_ms=self._silences.longest_ms,
         )
 
     def _begin(self) -> None:
@@ -221,6 +224,12 @@ class LogRecorder:
             self._dropped += is_measured
             return
         self._recorded += 1
+        self._silences.add(
+            self._plan.names[script],
+            start_us * NS_PER_US,
+            end_us * NS_PER_US,
+            is_measured=due_us < self._window_end_us and self._window_start_us <= end_us,
+        )
         self._ok_in_window += not failure and self._window_start_us <= end_us < self._window_end_us
         self._open_at_start += due_us < self._window_start_us <= end_us
         self._open_at_end += due_us < self._window_end_us <= end_us

@@ -21,13 +21,21 @@ from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, OperationRow, TrialLatency, TrialRow
 from orchestration.trials.audit import Evidence, audit, core_wait_share, usually_open
+from orchestration.trials.stalls import longest_stall_ms
 from orchestration.trials.watch import Observations
 
 # The timers of the generator's event loop count in milliseconds: up to one is no lag.
 LOOP_TIMER_MS = 1.0
 # Fields of a `TrialRow` that are filled in when it is read, and those that are stored only if set.
-_UNSTORED = ("engine_settings", "is_of_first_version")
-_OPTIONAL = ("quorum_setting", "round_trip_ms", "is_log_unchanged", "node_ids", "own_exit_code")
+_UNSTORED = ("engine_settings", "is_of_first_version", "is_derived")
+_OPTIONAL = (
+    "quorum_setting",
+    "round_trip_ms",
+    "is_log_unchanged",
+    "node_ids",
+    "own_exit_code",
+    "stall_ms",
+)
 
 
 def trial_row(
@@ -92,6 +100,7 @@ def trial_row(
         is_custom=scenario.custom is not None,
         has_think_time=scenario.has_plain_users,
         is_pgbench=not scenario.uses_locust,
+        stall_ms=longest_stall_ms(result),
     )
     status, reason = audit(evidence)
     row = TrialRow(
@@ -141,6 +150,7 @@ def trial_row(
         contention_share=core_wait_share(evidence),
         machine=observed.machine,
         parity=observed.parity,
+        stall_ms=evidence.stall_ms,
         status=status,
     )
     return with_reason(row, reason) if reason else row

@@ -11,13 +11,14 @@ from orchestration.commands.advise.evidence import (
 )
 from orchestration.commands.advise.tables import (
     added_column,
-    cautions_of,
     label_of,
     losing_failovers,
     metric_of,
 )
+from orchestration.findings.figure import NOT_MEASURED
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, VERMILLION
+from orchestration.report.marks import origin_notes
 from orchestration.text import (
     count,
     share,
@@ -40,8 +41,10 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
         option.outcome and option.outcome.forced > option.outcome.losing for option in options
     )
     legend = []
-    if cautions_of(costs):
+    if any(cost.mark for cost in costs):
         legend.append("Hollow bars are doubtful.")
+    if origin_notes(cost.added for cost in costs):
+        legend.append(f"Values with {NOT_MEASURED} were not measured at that k.")
     if is_forced:
         legend.append("Pale bars are forced promotions, which risked data loss.")
     width, height = report_charts.MAIN_SIZE_INCHES
@@ -80,7 +83,7 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
     losing = 0.0
     forced = 0.0
     label = losing_failovers(option)
-    if (lost := option.figure(LOST)) and lost.source is not Source.CHAOS:
+    if (lost := option.evidence(LOST)) and lost.source is not Source.CHAOS:
         # Writes can also be lost in a restart, which is not a failover.
         failed = sum(
             max(observation.losing, observation.is_loss) for observation in lost.observations

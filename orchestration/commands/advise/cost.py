@@ -5,25 +5,29 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
-from orchestration.analysis.stats import Estimate
+from msgspec.structs import replace
+
 from orchestration.commands.advise.policy import option_with_same_cost
-from orchestration.findings.configurations import latency_effect
+from orchestration.findings.configurations import latency_effect, valid_among
+from orchestration.findings.figure import UNRELIABLE, Figure, Origin
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from orchestration.commands.advise.summary import Advice, Option
-    from orchestration.findings.configurations import Configuration
-
-NOISY, DISTORTED = "?", "*"
+    from orchestration.findings.configurations import Configuration, Operation
 
 
 class Cost(NamedTuple):
-    """The latency in ms that a k adds, the resulting latency, and a mark if they are doubtful."""
+    """The latency in ms that a k adds, and the resulting latency if that is valid."""
 
-    added: Estimate | None = None
-    total_ms: float | None = None
-    mark: str = ""
+    added: Figure | None = None
+    total: Figure | None = None
+    is_noisy: bool = False
+
+    @property
+    def mark(self) -> str:
+        return self.added.mark if self.added else ""
 
 
 def slowest_request(configurations: Iterable[Configuration]) -> str:
@@ -31,9 +35,19 @@ def slowest_request(configurations: Iterable[Configuration]) -> str:
     added_ms: dict[str, float] = defaultdict(float)
     for configuration in configurations:
         for name, operation in configuration.operations.items():
-            if operation.shown_cost_ms:
+            if operation.shown_cost_ms and not operation.is_handful:
                 added_ms[name] += operation.shown_cost_ms.value
     return max(added_ms, key=lambda name: added_ms[name], default="")
+
+
+def result_of(configuration: Configuration, request: str) -> Configuration | Operation | None:
+    """Return the results of this request, or of all writes if it is empty."""
+    return configuration.operations.get(request) if request else configuration
+
+
+def latencies_of(configuration: Configuration | None, request: str) -> Mapping[str, Figure]:
+    result = result_of(configuration, request) if configuration else None
+    return result.shown_ms if result else {}
 
 
 def is_cost_known(option: Option, advice: Advice) -> bool:
@@ -49,26 +63,22 @@ def is_cost_known(option: Option, advice: Advice) -> bool:
 def main_cost(option: Option, advice: Advice) -> Cost:
     """Return what a k adds to the request that slows most, because reads dilute an average."""
     request = advice.requests.get(option.engine, "")
-    return cost_of(option, advice, "mean" if request else "p50", request)
+    return cost_of(option, "mean" if request else "p50", request)
 
 
-def cost_of(option: Option, advice: Advice, statistic: str, request: str = "") -> Cost:
+def cost_of(option: Option, statistic: str, request: str = "") -> Cost:
     if option.estimated:
         wait_ms = option.estimated.wait_ms.get(statistic)
-        return Cost() if wait_ms is None else Cost(Estimate(wait_ms, None))
-    baseline = next((other for other in advice.options_of(option.engine) if other.latency), option)
-    result, base = (
-        latency.operations.get(request) if latency and request else latency
-        for latency in (option.latency, baseline.latency)
-    )
-    if not (result and base and statistic in result.shown_ms.keys() & base.shown_ms.keys()):
+        origin: Origin = "estimated" if option.k else "measured"
+        return Cost() if wait_ms is None else Cost(Figure(wait_ms, origin=origin))
+    result = result_of(option.latency, request) if option.latency else None
+    if result is None or result.is_handful or statistic not in result.shown_ms:
         return Cost()
-    if result is base:
-        return Cost() if option.k else Cost(Estimate(0.0, None))
-    added = result.cost_ms.estimate(statistic) if result.cost_ms else None
-    if added is None or (statistic == "p99" and base.response_ms.p99 is None):
-        difference_ms = result.shown_ms[statistic].value - base.shown_ms[statistic].value
-        return Cost(Estimate(difference_ms, None), mark=DISTORTED)
+    if option.k == 0:
+        return Cost(Figure(0.0))
+    if (added := result.added_ms.get(statistic)) is None:
+        return Cost()
     # Waiting makes no write faster, so a lower latency is noise.
-    is_noisy = latency_effect(result, statistic) in {"noisy", "lower"}
-    return Cost(added, getattr(result.response_ms, statistic), NOISY if is_noisy else "")
+    if latency_effect(result, statistic) in {"noisy", "lower"}:
+        return Cost(replace(added, mark=UNRELIABLE), is_noisy=True)
+    return Cost(added, valid_among(result.shown_ms).get(statistic))

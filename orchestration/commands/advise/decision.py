@@ -1,6 +1,5 @@
 """The one decision from which the headline, the badge and the exit code follow; pure."""
 
-from collections.abc import Iterator
 from enum import Enum
 from typing import NamedTuple
 
@@ -27,6 +26,7 @@ class Status(Enum):
     UNEXPLAINED_LOSS = "a run lost data", "bad"
     NOT_RECOVERED = "application not recovered", "bad"
     REHEARSAL_FAILED = "a rehearsal failed", "bad"
+    REQUESTS_FAILED = "requests failed", "bad"
     COST_UNKNOWN = "cost not known", "doubtful"
     UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
     REHEARSAL_INCONCLUSIVE = "rehearsal inconclusive", "doubtful"
@@ -57,41 +57,40 @@ def decide(advice: Advice) -> Decision:
         facts = facts_of(option, advice)
         has_gaps |= facts.has_lost_after_failover or not facts.is_recovered_at_k
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
+    is_complete &= Status.REQUESTS_FAILED not in doubts
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
         headline=" ".join(
-            _recommendation(option, advice) + _rehearsal_news(option, advice) for option in options
+            _recommendation(option, advice) + _bad_news(option, advice) for option in options
         ),
         exit_code=ExitCode.OK if is_complete else ExitCode.UNKNOWN,
     )
 
 
-def _doubts(option: Option, advice: Advice) -> Iterator[Status]:
+def _doubts(option: Option, advice: Advice) -> set[Status]:
     facts = facts_of(option, advice)
     cluster = advice.existing.get(option.engine)
     drilled = cluster.observations if cluster else []
     # What happened at an unknown k may have happened at this one.
     relevant = [observation for observation in drilled if observation.k in {option.k, None}]
-    if _can_lose_data(option):
-        yield Status.CAN_LOSE_DATA
-    if any(observation.ending is Ending.UNFINISHED for observation in relevant):
-        yield Status.NOT_RESUMED
     has_lost = any(observation.is_loss for observation in relevant)
-    if has_lost or facts.has_lost_after_failover or facts.has_skipped_loss:
-        yield Status.UNEXPLAINED_LOSS
-    if not facts.is_recovered:
-        yield Status.NOT_RECOVERED
-    if facts.failed_rehearsals or facts.inconclusive_rehearsals:
-        yield Status.REHEARSAL_FAILED if facts.failed_rehearsals else Status.REHEARSAL_INCONCLUSIVE
-    if not facts.is_cost_known:
-        yield Status.COST_UNKNOWN
-    if facts.is_lowered_by_failover:
-        yield Status.UNPROTECTED_AFTERWARD
-    if not option.is_tested:
-        yield Status.UNTESTED
     is_enough = advice.conditions.requirements or facts.is_loss_bound_tight
-    if option.answer != MET or not is_enough:
-        yield Status.FEW_FAILOVERS
+    applies = {
+        Status.CAN_LOSE_DATA: _can_lose_data(option),
+        Status.NOT_RESUMED: any(each.ending is Ending.UNFINISHED for each in relevant),
+        Status.UNEXPLAINED_LOSS: has_lost
+        or facts.has_lost_after_failover
+        or facts.has_skipped_loss,
+        Status.NOT_RECOVERED: not facts.is_recovered,
+        Status.REHEARSAL_FAILED: bool(facts.failed_rehearsals),
+        Status.REQUESTS_FAILED: facts.has_new_failures,
+        Status.COST_UNKNOWN: not facts.is_cost_known,
+        Status.UNPROTECTED_AFTERWARD: facts.is_lowered_by_failover,
+        Status.REHEARSAL_INCONCLUSIVE: bool(facts.inconclusive_rehearsals),
+        Status.UNTESTED: not option.is_tested,
+        Status.FEW_FAILOVERS: option.answer != MET or not is_enough,
+    }
+    return {status for status, does_apply in applies.items() if does_apply}
 
 
 def _can_lose_data(option: Option) -> bool:
@@ -123,11 +122,12 @@ def _recommendation(option: Option, advice: Advice) -> str:
     return text
 
 
-def _rehearsal_news(option: Option, advice: Advice) -> str:
-    """A rehearsal at any k counts, because an application usually fails in the same way at each."""
+def _bad_news(option: Option, advice: Advice) -> str:
     facts = facts_of(option, advice)
+    failure = f" In the sweep at this k, {facts.failure}." if facts.failure else ""
+    # A rehearsal at any k counts, because an application usually fails in the same way at each.
     news = {"failed": facts.failed_rehearsals, "was inconclusive": facts.inconclusive_rehearsals}
-    return "".join(
+    return failure + "".join(
         f" A rehearsal at k={format_quorums(quorums)} {text}."
         for text, quorums in news.items()
         if quorums

@@ -12,11 +12,11 @@ from orchestration.commands.advise.evidence import (
     PAUSE,
     Ending,
     Observation,
-    figure_of,
+    evidence_of,
     of_quantity,
 )
 from orchestration.commands.advise.existing import quorum_in_words
-from orchestration.commands.advise.reasons import delay_in_words, figure_in_words
+from orchestration.commands.advise.reasons import delay_in_words, evidence_in_words
 from orchestration.commands.advise.summary import ExistingCluster
 from orchestration.commands.drill import sentences
 from orchestration.report.document import Table, words
@@ -121,9 +121,9 @@ def delays(cluster: ExistingCluster, engine: str) -> Iterator[str]:
 
 
 def longest_downtime(outages: Sequence[Observation]) -> str:
-    """Return the figure that ``--require downtime`` tests."""
-    figure = figure_of(outages, DOWNTIME)
-    return figure_in_words(DOWNTIME, figure) if figure else ABSENT
+    """Return what ``--require downtime`` tests."""
+    evidence = evidence_of(outages, DOWNTIME)
+    return evidence_in_words(DOWNTIME, evidence) if evidence else ABSENT
 
 
 def _database_downtime(outages: Sequence[Observation]) -> str:

@@ -1,12 +1,12 @@
 """The one form in which every run supports or refutes a write quorum; pure.
 
-An *observation* says that one run found a quantity to lie in an interval. A *figure* combines the
-observations of one quantity at one k. The memo shows figures, and requirements are tested on them.
+An *observation* says that one run found a quantity to lie in an interval. The *evidence* on a
+quantity at one k combines its observations, and requirements are tested on it. A latency comes from
+a single run, so its own `Figure` is tested.
 
-The invariant: every observation can raise a figure, but only a conclusive one gives it an upper
+The invariant: every observation can raise the evidence, but only a conclusive one gives it an upper
 bound. For example, a restart of 10 s gives a downtime of "at least 10 s". Together with a failover
-of 21 s, the figure is 21 s. Together with an outage that had not ended after 110 s, it is "at least
-110 s".
+of 21 s, it is 21 s. Together with an outage that had not ended after 110 s, it is "at least 110 s".
 """
 
 import math
@@ -23,7 +23,7 @@ RATE: Final = "rate"
 DOWNTIME: Final = "downtime"
 APP_DOWNTIME: Final = "app_downtime"
 OUTAGE: Final = "outage"
-"""The longer of `DOWNTIME` and `APP_DOWNTIME`. It is a figure, but never an observation."""
+"""The longer of `DOWNTIME` and `APP_DOWNTIME`. It has evidence, but is never an observation."""
 DOWNTIMES: Final = (OUTAGE, DOWNTIME, APP_DOWNTIME)
 PAUSE: Final = "pause"
 """How long writes stopped in a fault that was not meant to replace the leader."""
@@ -95,7 +95,7 @@ class Observation(msgspec.Struct, frozen=True, kw_only=True):
         return self.is_conclusive and self.is_k_known
 
 
-class Figure(NamedTuple):
+class Evidence(NamedTuple):
     """The total of lost writes, or the largest value of another quantity, from a single source."""
 
     interval: Interval
@@ -114,7 +114,7 @@ def of_quantity(observations: Iterable[Observation], *quantities: str) -> list[O
     return [observation for observation in observations if observation.quantity in quantities]
 
 
-def figure_of(observations: Iterable[Observation], quantity: str) -> Figure | None:
+def evidence_of(observations: Iterable[Observation], quantity: str) -> Evidence | None:
     """Return None if nothing was observed. Sources are never pooled, and any loss comes first."""
     quantities = (DOWNTIME, APP_DOWNTIME) if quantity == OUTAGE else (quantity,)
     candidates = of_quantity(observations, *quantities)
@@ -136,5 +136,5 @@ def figure_of(observations: Iterable[Observation], quantity: str) -> Figure | No
     if not any(observation.supports_k for observation in used):
         upper = [math.inf]
     if quantity == LOST:
-        return Figure(Interval(sum(lower), sum(upper)), used)
-    return Figure(Interval(max(lower), max(upper)), used)
+        return Evidence(Interval(sum(lower), sum(upper)), used)
+    return Evidence(Interval(max(lower), max(upper)), used)

@@ -4,13 +4,17 @@ For example, "a failover lowered k" has no interval. Decisions read these facts 
 observations, and never the results of a run.
 """
 
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from orchestration.commands.advise.cost import is_cost_known
+from orchestration.commands.advise.cost import is_cost_known, latencies_of
+from orchestration.commands.advise.policy import option_with_same_cost
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import Advice, Option
 from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.findings.figure import Figure
 from orchestration.findings.waiting import Doubt, doubt_about_wait
+from orchestration.report.incidents import failure_in_words, often_failing
 
 # It takes 53 failovers of each type without data loss; 10 bound its probability at only 26%.
 TIGHT_LOSS_BOUND: Final = 0.055
@@ -40,6 +44,9 @@ class Facts(NamedTuple):
 
     Attributes:
         is_measured: whether a sweep, an estimate or a drill has this k.
+        latencies: the sweep's figures of the request that the memo shows.
+        failure: a clause on the requests that failed in the sweep at this k, or "".
+        has_new_failures: whether some request failed often there, but not at the smallest k.
         has_too_few_faults: whether most faults of chaos came when no write could be lost.
         is_loss_bound_tight: whether chaos bounds the risk of every type of fault closely enough.
         has_lost_after_failover: whether a failover ended this k, and a later one then lost writes.
@@ -51,6 +58,9 @@ class Facts(NamedTuple):
 
     is_measured: bool
     is_cost_known: bool
+    latencies: Mapping[str, Figure]
+    failure: str
+    has_new_failures: bool
     blocks_commits: bool
     has_too_few_faults: bool
     is_loss_bound_tight: bool
@@ -75,9 +85,20 @@ def coverage_of(subject: Subject) -> Coverage:
 def facts_of(option: Option, advice: Advice) -> Facts:
     bound = option.loss_bound
     unpassed = advice.unpassed_rehearsals.get(option.engine, [])
+    same_cost = option_with_same_cost(option, advice)
+    swept = same_cost.latency if same_cost else None
+    baseline = next(
+        (other.latency for other in advice.options_of(option.engine) if other.latency), None
+    )
+    workload = advice.workloads.get(option.engine)
     return Facts(
         is_measured=bool(option.latency or option.estimated or option.drills),
         is_cost_known=is_cost_known(option, advice),
+        latencies=latencies_of(swept, advice.requests.get(option.engine, "")),
+        failure=failure_in_words(swept, workload.noun if workload else "request") if swept else "",
+        has_new_failures=bool(
+            swept and baseline and often_failing(swept) - often_failing(baseline)
+        ),
         blocks_commits=option.estimated is not None and option.estimated.hangs,
         has_too_few_faults=option.outcome is not None and option.outcome.has_too_few_faults,
         is_loss_bound_tight=bound is not None and bound.most <= TIGHT_LOSS_BOUND,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from orchestration.analysis.guarantees import guarantees
-from orchestration.analysis.stats import Estimate, effect_of
+from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise import drills, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
@@ -17,8 +17,8 @@ from orchestration.commands.advise.policy import (
     option_with_same_cost,
     policy_of,
 )
-from orchestration.commands.advise.reasons import figure_in_words, how_to_bound
-from orchestration.commands.advise.requirements import tested_figure
+from orchestration.commands.advise.reasons import evidence_in_words, how_to_bound, latency_in_words
+from orchestration.commands.advise.requirements import tested_evidence
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.interface.engine import OWN_RULE
@@ -28,13 +28,14 @@ from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, ms, seconds, series, share
+from orchestration.text import count, latency_decimals, seconds, series, share
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from orchestration.commands.advise.summary import Advice, Option
     from orchestration.engines.interface.runbook import Runbook, Step
+    from orchestration.findings.figure import Figure
 
 UNKNOWN_COST = "The added latency is not known. It requires a reliable sweep of this k and of k=0."
 
@@ -81,8 +82,10 @@ def _limits(option: Option, advice: Advice) -> Iterator[str]:
     if option.answer != MET:
         return  # the warnings have the figures, with the reasons
     for requirement in advice.conditions.requirements:
-        if figure := tested_figure(requirement.quantity, option, advice):
-            yield f"{code(requirement.text)}: {figure_in_words(requirement.quantity, figure)}."
+        if latency := facts_of(option, advice).latencies.get(requirement.quantity):
+            yield f"{code(requirement.text)}: {latency_in_words(latency, option, advice)}."
+        elif evidence := tested_evidence(requirement.quantity, option, advice):
+            yield f"{code(requirement.text)}: {evidence_in_words(requirement.quantity, evidence)}."
 
 
 def _cost(option: Option, advice: Advice) -> Iterator[str]:
@@ -107,20 +110,24 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
 
 def _added_latency(measured: Option, advice: Advice) -> str:
     """Return a known cost, without a period."""
-    added, total_ms, _ = main_cost(measured, advice)
-    amount = ms(cast("Estimate", added).value, sign=True)
+    added, total, _ = main_cost(measured, advice)
+    amount = _in_ms(cast("Figure", added), sign=True)
     if measured.latency is None:
         return f"Median {amount} per commit, estimated from live traffic"
     text = f"Median latency {amount}"
     if request := advice.requests.get(measured.engine):
         text = f"{code(shortened(request))} {amount} on average"
-    if total_ms:
-        text += f" ({ms(total_ms)} in total)"
+    if total:
+        text += f" ({_in_ms(total)} in total)"
     text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
     difference = measured.latency.cost_ms
     if difference and difference.against > 0:
         text += f" compared with k={difference.against}"
     return text
+
+
+def _in_ms(figure: Figure, *, sign: bool = False) -> str:
+    return f"{figure.text(latency_decimals([figure.value]), sign=sign)} ms"
 
 
 def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
@@ -217,8 +224,8 @@ def _weaker_runs(option: Option, advice: Advice, policy: Policy, runbook: Runboo
 def _row_limit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     same_cost = option_with_same_cost(option, advice)
     if same_cost and policy.engine.has_row_locks and option.engine not in advice.workloads:
-        added, _, mark = cost_of(same_cost, advice, "mean")
-        if added and not mark and (added.interval or [added.value])[0] > 0:
+        added = cost_of(same_cost, "mean").added
+        if added and added.is_valid and added.bounds.least > 0:
             yield (
                 "A commit holds its row locks while it waits, so one row can take at most about "
                 f"{MS_PER_S / added.value:,.0f} commits per second."

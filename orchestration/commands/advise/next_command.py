@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.commands.advise.cost import latencies_of
 from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import UNKNOWN, Advice, Option
@@ -20,7 +21,8 @@ from orchestration.commands.sweep import next_command as after_sweep
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
 from orchestration.findings.configurations import Configuration, configurations_of
-from orchestration.findings.wording import engine_of, piloted_options
+from orchestration.findings.wording import engine_of, piloted_options, request_noun
+from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code, literal
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
 from orchestration.runs.records import Run
@@ -80,20 +82,19 @@ class NextRuns(NamedTuple):
             return "not measured; run `quorumeter sweep`"
         if latency is None:
             return f"not measured; {self.for_missing_k(run)}"
-        if latency.status == "invalid":
-            return f"not measured, because {literal(latency.reason)}"
-        shown_ms = latency.operations.get(self.request, latency).shown_ms
-        if statistic in shown_ms or not latency.is_quotable:
+        if latency.status == "invalid" or self.request in often_failing(latency):
+            why = literal(latency.reason) or failure_in_words(latency, request_noun(run.manifest))
+            return f"not measured, because {why}"
+        figure = latencies_of(latency, self.request).get(statistic)
+        result = latency.operations.get(self.request)
+        if figure or not latency.is_quotable:
             suggestion = after_sweep.suggest(
                 run, configurations_of(run.rows, run.manifest.ack), needs_p99=statistic == "p99"
             )
             return f"the sweep was distorted; {suggestion.as_clause()}"
-        smallest = min(run.rows, key=lambda row: row.headline_ok)
-        samples: float = smallest.headline_ok
-        if request := latency.operations.get(self.request):
-            samples *= request.ok / max(latency.headline_ok, 1)
+        samples = result.ok if result else latency.headline_ok
         factor = SAMPLES_MARGIN * SAMPLES_NEEDED[statistic] / max(samples, 1)
-        longer = {"--duration": math.ceil(factor * (smallest.measured_s or smallest.duration_s))}
+        longer = {"--duration": math.ceil(factor * latency.measured_s / latency.trials)}
         if latency.trials == 1:  # a requirement needs an interval too
             longer["--trials"] = TRIAL_COUNTS[0]
         return f"too few samples; {self._repeat_sweep('with longer trials', longer)}"

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval
 from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.advise.cost import latencies_of
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
     DOWNTIME,
@@ -34,15 +35,15 @@ from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.drill.verdict import interval_of
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import QuorumResult
-from orchestration.findings.configurations import Configuration
+from orchestration.config.thresholds import Threshold
+from orchestration.findings.configurations import Configuration, valid_among
 
 
 def of_sweep(run: str, configuration: Configuration, request: str) -> Iterator[Observation]:
     """Yield the latencies of the request that the memo shows, or of all writes if it is empty."""
-    result = configuration.operations.get(request) if request else configuration
-    for statistic in LATENCIES:
-        if result and (estimate := result.response_ms.estimate(statistic)):
-            least, most = estimate.interval or (0.0, None)  # a single trial bounds nothing
+    for statistic, figure in valid_among(latencies_of(configuration, request)).items():
+        if statistic in LATENCIES:
+            least, most = figure.bounds if figure.ci95 else (0.0, None)
             yield Observation(
                 run=run,
                 source=Source.BENCHMARK,
@@ -54,13 +55,13 @@ def of_sweep(run: str, configuration: Configuration, request: str) -> Iterator[O
             )
 
 
-def of_search(run: str, result: QuorumResult) -> Iterator[Observation]:
+def of_search(run: str, result: QuorumResult, objective: Threshold) -> Iterator[Observation]:
     if result.found == "unknown":
         return
     most = None
     if result.next_rate and result.found != "at-least" and not result.limited_by:
         most = math.nextafter(result.next_rate, 0.0)  # the next rate itself missed the SLO
-    least = result.rate or 0.0
+    least = result.safe_rate(objective) if result.breach(objective) else result.rate or 0.0
     yield Observation(
         run=run, source=Source.BENCHMARK, k=result.k, quantity=RATE, least=least, most=most
     )

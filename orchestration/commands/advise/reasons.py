@@ -18,7 +18,7 @@ from orchestration.commands.advise.evidence import (
     LOST,
     RATE,
     Ending,
-    Figure,
+    Evidence,
     Observation,
     Source,
 )
@@ -31,6 +31,7 @@ from orchestration.commands.drill import sentences
 from orchestration.commands.saturate.results import rate_in_words
 from orchestration.config.limits import MOST_KILLS_PER_K
 from orchestration.config.requirements import Requirement
+from orchestration.findings.figure import Figure
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
@@ -39,16 +40,12 @@ from orchestration.text import count, estimated, fixed, latency_decimals, second
 K0_RISK: Final = "any failover can lose data, depending on replication lag"
 
 
-def figure_in_words(quantity: str, figure: Figure) -> str:
-    """Return "12.1 to 13.0 ms for `POST /orders`", "at least 110.0 s" or "0"."""
-    least, most = figure.interval
+def evidence_in_words(quantity: str, evidence: Evidence) -> str:
+    """Return "21.3 to 25.0 s", "at least 110.0 s" or "0"."""
+    least, most = evidence.interval
     ends = [least] if math.isinf(most) else [least, most]
     if quantity in DOWNTIMES:
         text = seconds_span([end / MS_PER_S for end in ends])
-    elif quantity in LATENCIES:
-        text = span(fixed(end, latency_decimals(ends)) for end in ends)
-        request = figure.observations[0].subject
-        text += f" ms for {code(shortened(request))}" if request else " ms"
     elif quantity == RATE:
         text = f"{rate_in_words(least)}/s"
     elif quantity == LOSS_EVENTS:
@@ -56,6 +53,13 @@ def figure_in_words(quantity: str, figure: Figure) -> str:
     else:
         text = fixed(least, 0)
     return f"at least {text}" if math.isinf(most) else text
+
+
+def latency_in_words(latency: Figure, option: Option, advice: Advice) -> str:
+    """Return "12.5 ±0.4 ms for `POST /orders`"."""
+    text = f"{latency.text(latency_decimals([latency.value]), margin=True)} ms"
+    request = advice.requests.get(option.engine)
+    return f"{text} for {code(shortened(request))}" if request else text
 
 
 def delay_in_words(delay: Observation) -> str:
@@ -88,13 +92,21 @@ class Reasons:
         unmeasured = replace(self._option, k=k, latency=None, sustained=None)
         return option_with_same_cost(self._option, self._advice) or unmeasured
 
-    def describe(self, quantity: str, figure: Figure) -> str:
+    def describe_latency(self, latency: Figure, *, is_decided: bool) -> str:
+        text = f"the result is {latency_in_words(latency, self._option, self._advice)}"
+        if latency.is_growing:
+            text = "the cluster could not sustain the load of the sweep"
+        elif latency.is_valid and latency.ci95 is None:
+            text = "a single trial has no confidence interval"
+        if not is_decided and (measured := self._measured.latency):
+            text += f"; {self._next_runs.for_narrower_interval(measured)}"
+        return text
+
+    def describe(self, quantity: str, evidence: Evidence) -> str:
         if quantity == RATE and self._measured.sustained:
-            return _describe_rate(self._measured.sustained, figure)
-        if quantity in LATENCIES and math.isinf(figure.interval.most):
-            return "a single trial has no confidence interval"
-        noun = "guarantee" if figure.source is Source.GUARANTEE else "result"
-        return f"the {noun} is {figure_in_words(quantity, figure)}"
+            return _describe_rate(self._measured.sustained, evidence)
+        noun = "guarantee" if evidence.source is Source.GUARANTEE else "result"
+        return f"the {noun} is {evidence_in_words(quantity, evidence)}"
 
     def how_to_measure(self, requirement: Requirement) -> str:
         quantity, measured, next_runs = requirement.quantity, self._measured, self._next_runs
@@ -112,18 +124,16 @@ class Reasons:
             return "not measured on your cluster; run `quorumeter drill` with this k"
         return self.not_tested()
 
-    def how_to_decide(self, requirement: Requirement, figure: Figure) -> Iterator[str]:
-        """Yield why the limit lies within the figure, or which run would narrow it."""
+    def how_to_decide(self, requirement: Requirement, evidence: Evidence) -> Iterator[str]:
+        """Yield why the limit lies within the interval, or which run would narrow it."""
         option, measured, next_runs = self._option, self._measured, self._next_runs
         quantity = requirement.quantity
         outcome = option.outcome
-        if quantity in LATENCIES and measured.latency:
-            yield next_runs.for_narrower_interval(measured.latency)
-        elif quantity == RATE:
+        if quantity == RATE:
             yield next_runs.for_rate(measured.k, requirement.limit)
-        elif Ending.SPLIT_BRAIN in figure.endings:
+        elif Ending.SPLIT_BRAIN in evidence.endings:
             yield "a split brain has no measurable downtime"
-        elif figure.endings == {Ending.SAME_SERVER}:
+        elif evidence.endings == {Ending.SAME_SERVER}:
             yield "no drill caused a failover"
         elif quantity == LOSS_EVENTS and outcome:
             per_year = self._advice.conditions.failures_per_year
@@ -135,12 +145,12 @@ class Reasons:
                 yield f"meeting the limit {how_to_bound(option, requirement.limit / per_year)}"
 
 
-def _describe_rate(sustained: Sustained, figure: Figure) -> str:
+def _describe_rate(sustained: Sustained, evidence: Evidence) -> str:
     if sustained.found == "none":
         missed = rate_in_words(sustained.next_rate)
         return f"the SLO {sustained.objective} was missed even at {missed}/s"
     why = "the machine was the limit" if sustained.limited_by == "machine" else sustained.why
-    rate = figure_in_words(RATE, figure)
+    rate = evidence_in_words(RATE, evidence)
     return f"the maximum throughput with {sustained.objective} is {rate}; {why}"
 
 

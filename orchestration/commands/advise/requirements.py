@@ -22,7 +22,7 @@ from orchestration.commands.advise.evidence import (
     OUTAGE,
     RATE,
     Ending,
-    Figure,
+    Evidence,
     Observation,
     Source,
     of_quantity,
@@ -59,7 +59,12 @@ MEASURED: Final = Measured(
 MIN_CHAOS_FAILOVERS: Final = 9
 LOST_IN_DRILL: Final = "a drill lost acknowledged writes"
 BELOW_MAJORITY: Final = "less than a majority, so an election can roll such writes back"
-_ANSWERS: Final[Mapping[str, Answer]] = {"passed": MET, "breached": MISSED, "unknown": UNKNOWN}
+_ANSWERS: Final[Mapping[str, Answer]] = {
+    "passed": MET,
+    "breached": MISSED,
+    "unclear": UNKNOWN,
+    "unknown": UNKNOWN,
+}
 
 
 class _Check(NamedTuple):
@@ -74,12 +79,12 @@ def parse(text: str, name: str) -> tuple[Requirement, ...]:
     return tuple(parse_requirements(text, name, MEASURED))
 
 
-def tested_figure(quantity: str, option: Option, advice: Advice) -> Figure | None:
-    """Return the figure that the memo shows for a requirement, and that decides it."""
-    if quantity in {*LATENCIES, RATE}:
+def tested_evidence(quantity: str, option: Option, advice: Advice) -> Evidence | None:
+    """Return the evidence that the memo shows for a requirement, and that decides it."""
+    if quantity == RATE:
         same_cost = option_with_same_cost(option, advice)
-        return same_cost.figure(quantity) if same_cost else None
-    return option.figure(quantity)
+        return same_cost.evidence(quantity) if same_cost else None
+    return option.evidence(quantity)
 
 
 def check_requirements(
@@ -194,31 +199,41 @@ class _Checker:
         return _Check(MET)
 
     def check(self, requirement: Requirement) -> _Check:
-        answer, why, _ = self._compare(requirement)
+        compare = self._compare_latency if requirement.quantity in LATENCIES else self._compare
+        answer, why, _ = compare(requirement)
         return _Check(answer, f"{requirement.text}: {why}")
+
+    def _compare_latency(self, requirement: Requirement) -> _Check:
+        latency = self._facts.latencies.get(requirement.quantity)
+        status = latency.check(requirement.is_met_by) if latency else "unknown"
+        if latency is None or status == "unknown":
+            return _Check(UNKNOWN, self._reasons.how_to_measure(requirement))
+        # A threshold accepts a single trial as a quick check, but a memo must not rest on one.
+        answer = UNKNOWN if latency.is_valid and latency.ci95 is None else _ANSWERS[status]
+        return _Check(answer, self._reasons.describe_latency(latency, is_decided=answer != UNKNOWN))
 
     def _compare(self, requirement: Requirement) -> _Check:
         quantity = requirement.quantity
         if quantity in {LOSS_EVENTS, FURTHER_LOSSES} and self._has_lost_in_drill:
             return _Check(MISSED, LOST_IN_DRILL)
-        figure = tested_figure(quantity, self._option, self._advice)
-        if figure is None:
+        evidence = tested_evidence(quantity, self._option, self._advice)
+        if evidence is None:
             return _Check(UNKNOWN, self._reasons.how_to_measure(requirement))
-        if figure.source is Source.CHAOS and Ending.UNFINISHED in figure.endings:
+        if evidence.source is Source.CHAOS and Ending.UNFINISHED in evidence.endings:
             # Unlike a drill, chaos knows that nothing would have ended the outage.
             answer = MET if requirement.is_met_by(math.inf) else MISSED
             return _Check(answer, "writes did not resume without an operator")
-        answer = _ANSWERS[compare_with_limit(figure.interval, requirement.is_met_by)]
+        answer = _ANSWERS[compare_with_limit(evidence.interval, requirement.is_met_by)]
         is_about_loss = quantity in {LOST, LOSS_EVENTS}
         if is_about_loss and answer == MET and self._facts.has_lost_after_failover:
             return _Check(UNKNOWN, "a failover ended this k, and the next one lost writes")
-        if quantity == LOST and answer == MET and figure.interval.least == 0:
+        if quantity == LOST and answer == MET and evidence.interval.least == 0:
             return self.check_data_loss()  # seeing no loss is not enough
-        clauses = [self._reasons.describe(quantity, figure)]
+        clauses = [self._reasons.describe(quantity, evidence)]
         if answer == MET and (delay := self._longer_delay(requirement)):
             answer, clauses = UNKNOWN, [f"{clauses[0]}, but {delay_in_words(delay).lower()}"]
         elif answer == UNKNOWN:
-            clauses += self._reasons.how_to_decide(requirement, figure)
+            clauses += self._reasons.how_to_decide(requirement, evidence)
         return _Check(answer, "; ".join(filter(None, clauses)))
 
     def _longer_delay(self, requirement: Requirement) -> Observation | None:

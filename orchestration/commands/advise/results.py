@@ -9,8 +9,8 @@ from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.commands.advise import existing, observing, rehearsals
-from orchestration.commands.advise.cost import NOISY, main_cost, slowest_request
-from orchestration.commands.advise.evidence import LOSS_EVENTS, figure_of
+from orchestration.commands.advise.cost import main_cost, slowest_request
+from orchestration.commands.advise.evidence import LOSS_EVENTS, evidence_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
 from orchestration.commands.advise.joining import (
     FREE_BETWEEN_ENGINES,
@@ -40,13 +40,15 @@ from orchestration.commands.advise.summary import (
 )
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.conditions import implied_by_k
+from orchestration.commands.saturate.report import at_final_rates
 from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
-from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.configurations import Configuration, configurations_of, valid_among
 from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
+from orchestration.report.incidents import incidents
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Manifest, Run, RunHeader
@@ -130,7 +132,7 @@ class _Advisor:
             swept = format_quorums(self._latencies)
             return [f"The sweep has only k={swept}; {next_runs.for_missing_k(sweep)}."]
         for option in self._advice.options_of(self._subject.engine):
-            if option.latency and main_cost(option, self._advice).mark == NOISY:
+            if option.latency and main_cost(option, self._advice).is_noisy:
                 remedy = next_runs.for_narrower_interval(option.latency, otherwise=TOO_NOISY)
                 return [f"The cost of k={option.k} is unclear; {remedy}."]
         return []
@@ -160,6 +162,7 @@ class _Advisor:
             for run in _benchmarks(subject)
             if run.has_mismatch
         )
+        advice.warnings.extend(self._incidents())
         others += [drill.manifest for drill in subject.drills]
         commands = [(run.manifest.run, _command_of(run)) for run in _benchmarks(subject)]
         commands += [(run.run, run.command) for run in others]
@@ -174,6 +177,16 @@ class _Advisor:
         advice.repeat_commands[subject.engine] = _repeat_commands(subject, self._ack)
         if subject.skipped_losses:
             advice.skipped_losses[subject.engine] = subject.skipped_losses
+
+    def _incidents(self) -> list[str]:
+        """Return the failed requests and the stalls of the sweep and of the search."""
+        sweep, search = self._subject.sweep, self._subject.search
+        found = {}
+        if sweep:
+            found[sweep.manifest.run] = incidents(sweep, [*self._latencies.values()])
+        if search:
+            found[search.run.manifest.run] = [*at_final_rates(search, summarise(search))]
+        return [f"{literal(run)}: {each.cause}" for run, all_ in found.items() for each in all_]
 
     def _describe_cluster(self) -> None:
         subject, advice, engine = self._subject, self._advice, self._subject.engine
@@ -231,7 +244,9 @@ class _Advisor:
             observations += observing.of_sweep(subject.sweep.manifest.run, latency, self._request)
         sustained = None
         if subject.search and (result := self._rates.get(k)):
-            observations += observing.of_search(subject.search.run.manifest.run, result)
+            observations += observing.of_search(
+                subject.search.run.manifest.run, result, subject.search.goal.threshold
+            )
             sustained = _sustained(subject.search.goal.objective, result)
         if outcome:
             observations += observing.of_chaos(
@@ -251,7 +266,7 @@ class _Advisor:
                 for observation in observing.of_rehearsal(rehearsal)
                 if observation.k == k
             ]
-        events = figure_of(observations, LOSS_EVENTS)
+        events = evidence_of(observations, LOSS_EVENTS)
         return Option(
             engine=subject.engine,
             k=k,
@@ -302,8 +317,9 @@ def _added_ms(latency: Configuration | None) -> float | None:
     if latency is None:
         return None
     if latency.k == 0:
-        return None if latency.response_ms.p50 is None else 0.0
-    return latency.cost_ms.p50 if latency.cost_ms else None
+        return 0.0 if "p50" in valid_among(latency.shown_ms) else None
+    added = valid_among(latency.added_ms).get("p50")
+    return added.value if added else None
 
 
 def _estimated_waits(subject: Subject, ack: str) -> dict[int, Estimated]:

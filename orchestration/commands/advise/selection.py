@@ -35,6 +35,7 @@ from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Relation
 from orchestration.errors import UsageError
+from orchestration.findings.configurations import valid_among
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Run
@@ -395,7 +396,7 @@ def _quality(run: CostRun) -> _Quality:
     custom = run.manifest.custom
     summary = sweep_results.summarise(run)
     costs = [
-        configuration.cost_ms and configuration.cost_ms.p50 is not None
+        "p50" in valid_among(configuration.added_ms)
         for configuration in summary.configurations
         if configuration.k > summary.configurations[0].k
     ]

@@ -7,10 +7,10 @@ import msgspec
 
 from orchestration.commands.advise.evidence import (
     LOST,
-    Figure,
+    Evidence,
     Observation,
     Source,
-    figure_of,
+    evidence_of,
     of_quantity,
 )
 from orchestration.commands.chaos.results import QuorumOutcome
@@ -199,8 +199,8 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     protection: Answer = UNKNOWN
     lacks_only_failovers: bool = False
 
-    def figure(self, quantity: str) -> Figure | None:
-        return figure_of(self.observations, quantity)
+    def evidence(self, quantity: str) -> Evidence | None:
+        return evidence_of(self.observations, quantity)
 
     @property
     def drilled(self) -> list[Observation]:
@@ -211,7 +211,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_drilled(self) -> bool:
         """Whether a drill has shown if this k loses data."""
-        return figure_of(self.drilled, LOST) is not None
+        return evidence_of(self.drilled, LOST) is not None
 
     @property
     def chaos_losses(self) -> Observation | None:
@@ -235,7 +235,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_tested(self) -> bool:
         """Whether any run, also a local one, has shown if this k loses data."""
-        return self.figure(LOST) is not None
+        return self.evidence(LOST) is not None
 
     @property
     def answer(self) -> Answer:

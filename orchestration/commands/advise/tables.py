@@ -6,12 +6,12 @@ import statistics
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.advise import drills
-from orchestration.commands.advise.cost import DISTORTED, NOISY, cost_of, main_cost
+from orchestration.commands.advise.cost import cost_of, main_cost
 from orchestration.commands.advise.evidence import (
     DOWNTIME,
     LOSS_EVENTS,
     LOST,
-    figure_of,
+    evidence_of,
     of_quantity,
 )
 from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN
@@ -22,13 +22,15 @@ from orchestration.commands.chaos.results import (
 )
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.engines.interface.engine import OWN_RULE
-from orchestration.findings.wording import percent_change, with_interval
+from orchestration.findings.figure import text_of
+from orchestration.findings.wording import percent_change
 from orchestration.report.document import (
     Caution,
     Column,
     Table,
     words,
 )
+from orchestration.report.marks import origin_notes
 from orchestration.report.markup import literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
@@ -58,12 +60,6 @@ TONES: Final[dict[str, Tone]] = {
     **dict.fromkeys((ANSWERS[UNKNOWN], ASSESSMENTS[UNKNOWN]), "doubtful"),
 }
 NOT_TESTED = "not tested"
-MARKS: Final = {
-    NOISY: Caution("The trials are too noisy to tell.", mark=NOISY),
-    DISTORTED: Caution(
-        "The sweep was distorted.", "Its report says how, and what to do.", DISTORTED
-    ),
-}
 MARGIN = "± is the 95% confidence margin."
 EVIDENCE = (
     "± is the 95% confidence margin. The risk is the 95% upper bound on data loss per failover, "
@@ -79,7 +75,15 @@ LEAST_SHOWN: Final = 0.005
 
 
 def cautions_of(costs: Sequence[Cost]) -> list[Caution]:
-    return [caution for mark, caution in MARKS.items() if any(cost.mark == mark for cost in costs)]
+    """Explain the marks of these costs."""
+    cautions = (
+        Caution("The trials are too noisy to tell.", mark=cost.mark)
+        if cost.is_noisy
+        else Caution("The sweep was distorted.", "Its report says how, and what to do.", cost.mark)
+        for cost in costs
+        if cost.mark
+    )
+    return [*dict.fromkeys(cautions), *origin_notes(cost.added for cost in costs)]
 
 
 def label_of(option: Option, advice: Advice) -> str:
@@ -117,7 +121,7 @@ def _evidence(advice: Advice) -> Table:
         Column("writes lost\nin drills", [*map(_lost_in_drills, options)]),
         Column("longest\ndowntime", [*map(drills.longest_downtime, downtimes)], rank=2),
     ]
-    caption = MARGIN if any(cost.added and cost.added.interval for cost in costs) else ""
+    caption = MARGIN if any(cost.added and cost.added.ci95 for cost in costs) else ""
     if any(option.outcome for option in options):
         caption = EVIDENCE
         columns += [
@@ -159,9 +163,7 @@ def _failovers(advice: Advice) -> Table:
 
 def _performance(advice: Advice) -> Table:
     options = advice.options
-    p99 = [
-        cost_of(option, advice, "p99", advice.requests.get(option.engine, "")) for option in options
-    ]
+    p99 = [cost_of(option, "p99", advice.requests.get(option.engine, "")) for option in options]
     changes = [option.latency.throughput if option.latency else None for option in options]
     throughputs = [percent_change(change)[0] if change else ABSENT for change in changes]
     columns = [Column("throughput change", throughputs), *_rates(options, advice.rate_unit)]
@@ -187,13 +189,13 @@ def _tolerated_failures(option: Option, advice: Advice) -> str:
 
 
 def _lost_in_drills(option: Option) -> str:
-    figure = figure_of(option.drilled, LOST)
-    if figure is None:
+    evidence = evidence_of(option.drilled, LOST)
+    if evidence is None:
         return ABSENT
-    lost = fixed(figure.interval.least, 0)
+    lost = fixed(evidence.interval.least, 0)
     return (
         f"≥ {lost}"
-        if any(observation.most is None for observation in figure.observations)
+        if any(observation.most is None for observation in evidence.observations)
         else lost
     )
 
@@ -214,15 +216,11 @@ def _forced(option: Option) -> str:
 
 
 def added_column(heading: str, costs: Sequence[Cost]) -> Column:
-    values = [cost.added.value if cost.added else None for cost in costs]
-    decimals = latency_decimals(values)
+    decimals = latency_decimals(cost.added.value for cost in costs if cost.added)
     return Column(
         heading,
-        [with_interval(cost.added, decimals, sign=True) + cost.mark for cost in costs],
-        short=[
-            fixed(value, decimals, sign=True) + cost.mark
-            for value, cost in zip(values, costs, strict=True)
-        ],
+        [text_of(cost.added, decimals, sign=True, margin=True) for cost in costs],
+        short=[text_of(cost.added, decimals, sign=True) for cost in costs],
         spares_at=2,
     )
 

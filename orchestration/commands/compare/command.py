@@ -76,10 +76,12 @@ def compare(
 
 
 def exit_code(comparison: Comparison) -> ExitCode:
-    """Return 0 only if nothing got worse and every metric of BASE was compared."""
+    """Return 0 only if nothing got worse or looks much worse, and all of BASE was compared."""
     if comparison.has_regression:
         return ExitCode.BREACHED
-    return ExitCode.UNKNOWN if comparison.has_uncompared_metrics else ExitCode.OK
+    if comparison.has_uncompared_metrics or comparison.unconfirmed_increases:
+        return ExitCode.UNKNOWN
+    return ExitCode.OK
 
 
 def read(run_dir: Path) -> Run:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from orchestration.analysis import stats
 from orchestration.analysis.changes import TRIALS_NEEDED, both_ways
 from orchestration.analysis.stats import STATISTICS
-from orchestration.commands.compare.metrics import SHAPES, metric_name, trials_by_configuration
+from orchestration.commands.compare.metrics import metric_name, trials_by_configuration
 from orchestration.commands.compare.results import (
     BETTER,
     WORSE,
@@ -20,8 +20,8 @@ from orchestration.commands.compare.results import (
     percent,
 )
 from orchestration.findings import wording
-from orchestration.findings.shown import Shown, shown_latency
-from orchestration.findings.validity import RATE, with_headline
+from orchestration.findings.configurations import configurations_of
+from orchestration.findings.validity import RATE
 from orchestration.findings.wording import labels, listed
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
@@ -37,11 +37,12 @@ from orchestration.report.document import (
     Terms,
     words,
 )
-from orchestration.report.marks import cautions
+from orchestration.report.incidents import incidents
+from orchestration.report.marks import cautions, origin_notes
 from orchestration.report.markup import literal
 from orchestration.report.sections import PERCENTILES, name_column, shortened
 from orchestration.runs.records import response_histogram
-from orchestration.text import ABSENT, fixed, ms, series
+from orchestration.text import ABSENT, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.commands.compare.results import Comparison
+    from orchestration.findings.figure import Figure as Latency
     from orchestration.report.document import Point, Tone
     from orchestration.runs.records import Run, TrialRow
 
@@ -68,10 +70,10 @@ TONES: Mapping[str, Tone] = {
     "unknown": "absent",
 }
 METHOD = (
-    "Valid values are geometric means over trials. The spread is (p90 - p10) / p50. "
-    "A change counts only "
-    "beyond the noise floor, the range within which identical runs differ. A smaller change is "
-    "unclear if it is statistically significant. Single requests always use the assumed floor."
+    "A latency is that of all requests in all trials. The spread is (p90 - p10) / p50. A change is "
+    "confirmed only beyond the noise floor, the range within which identical runs differ. A "
+    "smaller change is unclear if it is statistically significant, or if it is a large increase. "
+    "Single requests always use the assumed floor."
 )
 
 
@@ -94,10 +96,10 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
             draw=lambda: draw_changes(main, footnote),
             is_empty=not any(row.metric.change_percent for row in main),
         ),
-        table=Table(columns=_columns(main, runs), look="named"),
+        table=Table(columns=_columns(main), look="named"),
         warnings=[*_warnings(comparison, runs)],
         blocks=[
-            _full_table("Confirmed changes", changed, runs),
+            _full_table("Confirmed changes", changed),
             _curves(comparison),
             Chart(
                 heading=SPECTRA_TITLE,
@@ -108,7 +110,7 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
             ),
         ],
         details=[
-            _full_table("All metrics", rows, runs),
+            _full_table("All metrics", rows),
             Prose(heading="Method", paragraphs=[METHOD]),
             Terms(
                 heading="Conditions",
@@ -123,30 +125,36 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
 
 
 def _main_rows(comparison: Comparison) -> list[Row]:
-    """Return the mean of each configuration, and its most important confirmed change."""
+    """Return the mean of each configuration, and its largest confirmed and unconfirmed change."""
     rows = comparison.rows
     changes = [
         most_important_change(row for row in rows if row.key == configuration.key)
         for configuration in comparison.configurations
     ]
+    increases = comparison.unconfirmed_increases
+    changes += [
+        max(large, key=lambda row: abs(row.metric.estimate))
+        for configuration in comparison.configurations
+        if (large := [row for row in increases if row.key == configuration.key])
+    ]
     return [row for row in rows if row.is_overall_mean or row in changes]
 
 
-def _columns(rows: Sequence[Row], runs: Mapping[str, Run]) -> list[Column]:
+def _columns(rows: Sequence[Row]) -> list[Column]:
     metrics = [row.metric for row in rows]
     return [
         name_column("metric", [*map(_name, rows)]),
-        *(Column(name, [*_values(rows, name, run)], rank=1) for name, run in runs.items()),
+        *(Column(side, [_value(row, side) for row in rows], rank=1) for side in RUN_COLOURS),
         Column("change", [percent(m.estimate) if m.change_percent else ABSENT for m in metrics]),
         words("verdict", [metric.verdict for metric in metrics], tones=TONES),
     ]
 
 
-def _full_table(heading: str, rows: Sequence[Row], runs: Mapping[str, Run]) -> Table:
+def _full_table(heading: str, rows: Sequence[Row]) -> Table:
     floors = [row.metric.floor_percent for row in rows]
     reasons = [row.metric.reason for row in rows]
     columns = [
-        *_columns(rows, runs),
+        *_columns(rows),
         Column("95% CI", [_span(row.metric.change_percent) for row in rows]),
         Column("noise floor", [_span(both_ways(floor) if floor else None) for floor in floors]),
     ]
@@ -162,25 +170,20 @@ def _name(row: Row) -> str:
     return name
 
 
-def _values(rows: Sequence[Row], side: str, run: Run) -> Iterator[str]:
-    for row, doubtful in zip(rows, _doubtful(rows, run), strict=True):
-        value = row.metric.base if side == "BASE" else row.metric.new
-        if doubtful:
-            yield ms(doubtful.value) + doubtful.mark
-        elif value is None or row.name in SHAPES:
-            yield fixed(value, 2)
-        else:
-            yield f"{fixed(value, 1)}/s" if row.name == RATE else ms(value)
+def _value(row: Row, side: str) -> str:
+    if figure := _figure(row, side):
+        return f"{figure.text(latency_decimals([figure.value]))} ms"
+    value = row.metric.base if side == "BASE" else row.metric.new
+    return f"{fixed(value, 1)}/s" if value and row.name == RATE else fixed(value, 2)
 
 
-def _doubtful(rows: Sequence[Row], run: Run) -> Iterator[Shown | None]:
-    """Yield the run's latency for each row in which it has a mark, and None for the others."""
-    by_key = trials_by_configuration(run)
-    for row in rows:
-        trials = (with_headline(t, row.request) if row.request else t for t in by_key[row.key])
-        is_unknown = row.metric.reason and row.name in STATISTICS
-        shown = shown_latency([*trials], row.name) if is_unknown else None
-        yield shown if shown and shown.mark else None
+def _figure(row: Row, side: str) -> Latency | None:
+    return row.metric.base_figure if side == "BASE" else row.metric.new_figure
+
+
+def _doubtful(row: Row, side: str) -> Latency | None:
+    figure = _figure(row, side)
+    return figure if figure and figure.mark else None
 
 
 def _span(ends: Sequence[float] | None) -> str:
@@ -198,7 +201,7 @@ def _capped_percent(change: float) -> str:
 
 def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Caution]:
     unknown = [row for row in comparison.rows if row.metric.reason]
-    doubtful = {name: [*_doubtful(unknown, run)] for name, run in runs.items()}
+    doubtful = {side: [_doubtful(row, side) for row in unknown] for side in runs}
     valid = [
         configuration.key
         for configuration in comparison.configurations
@@ -209,9 +212,14 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
         for row, value in zip(unknown, values, strict=True):
             place = f"{name} at {row.quorum}"
             if row.key in valid:
-                place += f" ({row.name})"
+                place += f" ({literal(shortened(row.request)) or row.name})"
             places.append((place, value))
     yield from cautions(places, runs["NEW"].manifest.engine)
+    yield from origin_notes(_figure(row, side) for row in comparison.rows for side in runs)
+    for side, measured in runs.items():
+        yield from incidents(
+            measured, configurations_of(measured.rows, measured.manifest.ack), side
+        )
     shared = [configuration.key for configuration in comparison.configurations]
     keys = [*shared, *comparison.only_in_base, *comparison.only_in_new]
     if comparison.differences:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 import msgspec
 from msgspec.structs import asdict, replace
 
-from orchestration.analysis.changes import ASSUMED_PERCENT, Calibrated, change, judge, noise_floor
+from orchestration.analysis.changes import LARGE_PERCENT, Calibrated, change, judge, noise_floor
 from orchestration.analysis.stats import STATISTICS, effect_of
 from orchestration.commands.compare.metrics import (
     FIGURES,
@@ -19,12 +19,14 @@ from orchestration.commands.compare.metrics import (
     values_of,
 )
 from orchestration.commands.conditions import of_sweep
+from orchestration.findings.figure import Figure
 from orchestration.findings.validity import RATE, with_headline, worst_status
 from orchestration.findings.wording import labels, load_options
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
+from orchestration.runs.reasons import Code
 from orchestration.runs.records import ConfigurationKey, TrialStatus
-from orchestration.text import count, exact, fixed, series
+from orchestration.text import count, exact, fixed, latency_decimals, series, span
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -51,6 +53,9 @@ ChangeVerdict = Literal[
 SCHEMA = 2
 WORSE: tuple[ChangeVerdict, ...] = ("slower", "wider", "lower")
 BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
+# The other latencies, and those of single requests, often differ by `LARGE_PERCENT` between equal
+# runs. Their increase counts from the upper end of BASE's interval.
+STEADY = frozenset({"mean", "p50"})
 # These conditions may differ, because they only change which trials are run.
 FREE = frozenset({"quorums", "trials"})
 
@@ -59,11 +64,15 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     """One metric of a configuration in two runs.
 
     Attributes:
-        base, new: the geometric means over trials, in ms or requests/s.
+        base, new: the valid values. A latency in ms is that of all requests, and a throughput in
+            requests/s is the geometric mean over trials.
         change_percent: ``[low, estimate, high]``.
         floor_percent: the upper end of the noise floor.
         floor_source: ``least`` (1%), ``trials``, ``calibrated`` or ``assumed``.
         reason: why the verdict is ``unknown``.
+        is_large: whether it got worse by so much that the comparison must not pass, whatever the
+            verdict.
+        base_figure, new_figure: the figures of a latency, even if they are not valid.
     """
 
     base: float | None = None
@@ -73,6 +82,16 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     floor_source: str | None = None
     verdict: ChangeVerdict = "unknown"
     reason: str = ""
+    is_large: bool = False
+    base_figure: Figure | None = None
+    new_figure: Figure | None = None
+
+    @property
+    def is_uncompared(self) -> bool:
+        """Whether it is unknown because of NEW, or because its requests often fail."""
+        reasons = self.new_figure.reasons if self.new_figure else ()
+        has_failures = any(reason.code == Code.MANY_ERRORS for reason in reasons)
+        return self.verdict == "unknown" and (self.base is not None or has_failures)
 
     @property
     def estimate(self) -> float:
@@ -177,8 +196,12 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
             return True
         metrics = self.metrics
         return all(metric.verdict == "unknown" for metric in metrics) or any(
-            metric.base is not None and metric.verdict == "unknown" for metric in metrics
+            metric.is_uncompared for metric in metrics
         )
+
+    @property
+    def unconfirmed_increases(self) -> list[Row]:
+        return [row for row in self.rows if row.metric.is_large and row.metric.verdict not in WORSE]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -240,20 +263,23 @@ def _compare_configuration(
         if not (has_metric(base, name) and has_metric(new, name)):
             continue
         restarts = calibration.of(key.k, key.ack, name) if calibration else None
+        old, now = values_of(base, name), values_of(new, name)
         metrics[name] = _compare_metric(
-            name, values_of(base, name), values_of(new, name), restarts, margin_percent
+            name, old, now, restarts, margin_percent, is_steady=name in STEADY
         )
     return ConfigurationComparison(
         **asdict(key),
         trials=(len(base), len(new)),
         statuses=(worst_status(base), worst_status(new)),
         figures=metrics,
-        requests=_compare_requests(base, new) if base[0].is_custom and new[0].is_custom else {},
+        requests=_compare_requests(base, new, margin_percent)
+        if base[0].is_custom and new[0].is_custom
+        else {},
     )
 
 
 def _compare_requests(
-    base: Sequence[TrialRow], new: Sequence[TrialRow]
+    base: Sequence[TrialRow], new: Sequence[TrialRow], margin_percent: float | None
 ) -> dict[str, dict[str, MetricChange]]:
     """Compare each request name, without a calibration, which has measured other requests."""
     trials = [*base, *new]
@@ -263,7 +289,11 @@ def _compare_requests(
         runs = [[with_headline(row, name) for row in rows] for rows in (base, new)]
         metrics = {
             statistic: _compare_metric(
-                statistic, values_of(runs[0], statistic), values_of(runs[1], statistic), None, None
+                statistic,
+                values_of(runs[0], statistic),
+                values_of(runs[1], statistic),
+                None,
+                margin_percent,
             )
             for statistic in STATISTICS
         }
@@ -300,24 +330,44 @@ def _compare_metric(
     new: MetricValues,
     restarts: Calibrated | None,
     margin_percent: float | None,
+    *,
+    is_steady: bool = False,
 ) -> MetricChange:
+    large_percent = max(LARGE_PERCENT, margin_percent or 0.0)
+    metric = MetricChange(
+        base=base.mean,
+        new=new.mean,
+        is_large=_is_large(name, base, new, 1 + large_percent / 100, is_steady=is_steady),
+        base_figure=base.figure,
+        new_figure=new.figure,
+    )
     runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
-    reasons = [f"{run} {values.reason}" for run, values in runs.items() if values.reason]
-    if reasons:
-        return MetricChange(base=base.mean, new=new.mean, reason=", and ".join(reasons))
+    if reasons := [f"{run} {values.reason}" for run, values in runs.items() if values.reason]:
+        return replace(metric, reason=", and ".join(reasons))
     trials = len(base.values), len(new.values)
     measured = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
     floor = noise_floor(base.values, new.values, restarts)
     # Without a calibration a restart may change a metric by more than the margin.
-    margin_percent = margin_percent if restarts else None
-    return MetricChange(
-        base=base.mean,
-        new=new.mean,
+    verdict = _verdict(name, judge(measured, floor.percent, margin_percent if restarts else None))
+    return replace(
+        metric,
         change_percent=(measured.low, measured.estimate, measured.high),
         floor_percent=floor.percent,
         floor_source=floor.source,
-        verdict=_verdict(name, judge(measured, floor.percent, margin_percent)),
+        verdict="unclear" if metric.is_large and verdict not in WORSE else verdict,
     )
+
+
+def _is_large(
+    name: str, base: MetricValues, new: MetricValues, factor: float, *, is_steady: bool
+) -> bool:
+    """The noise of NEW excuses nothing, because a regression can consist of stalls."""
+    if name == RATE:
+        return bool(base.mean and new.mean and base.mean > factor * new.mean)
+    if base.figure is None or new.figure is None:
+        return False
+    usual_ms = base.figure.value if is_steady else base.figure.bounds.most
+    return new.figure.value > factor * usual_ms
 
 
 def _verdict(name: str, outcome: Direction) -> ChangeVerdict:
@@ -334,13 +384,17 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         yield "BASE and NEW are the same run."
     elif not all(run.manifest.machine.get("machine_id") for run in (base, new)):
         yield "A machine ID is missing, so the machines may differ."
-    if any(row.metric.floor_source == "assumed" for row in comparison.rows if not row.request):
-        effect = f"changes below {exact(ASSUMED_PERCENT)}% count as noise"
-        if comparison.margin_percent is not None:
-            effect += " and `--margin` has no effect"
-        yield f"Without a matching calibration, {effect}. Run `quorumeter calibrate`."
+    means = [row.metric for row in comparison.rows if row.is_overall_mean]
+    if floors := sorted(metric.floor_percent for metric in means if metric.floor_percent):
+        smallest = span(percent(floor, sign=False) for floor in (floors[0], floors[-1]))
+        note = f"The smallest change in mean latency that these runs could confirm is {smallest}."
+        if any(metric.floor_source == "assumed" for metric in means):
+            note += " To measure the noise of a restart, run `quorumeter calibrate`."
+            if comparison.margin_percent is not None:
+                note += " Until then, `--margin` cannot show that nothing changed."
+        yield note
     if comparison.margin_percent is not None and any(row.request for row in comparison.rows):
-        yield "`--margin` has no effect on single requests, because no calibration covers them."
+        yield "Single requests can be slower within `--margin`, because no calibration covers them."
 
 
 def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
@@ -351,12 +405,12 @@ def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
 # A comparison in words.
 
 # From here on, percentages have no decimals.
-LARGE_PERCENT = 100.0
+WHOLE_PERCENT = 100.0
 
 
 def percent(value: float, *, sign: bool = True) -> str:
     """Return "+9.1%", or "+120%"."""
-    decimals = 1 if round(abs(value), 1) < LARGE_PERCENT else 0
+    decimals = 1 if round(abs(value), 1) < WHOLE_PERCENT else 0
     return f"{fixed(value, decimals, sign=sign)}%"
 
 
@@ -374,24 +428,45 @@ def most_important_change(rows: Iterable[Row]) -> Row | None:
     )
 
 
+def _subject(row: Row) -> str:
+    subject = metric_name(row.name)
+    if row.name in STATISTICS:
+        subject += " latency"
+    request = f" of {code(shortened(row.request, 60))}" if row.request else ""
+    return f"{subject}{request} at {row.quorum}"
+
+
+def _unconfirmed(increases: Sequence[Row]) -> Iterator[str]:
+    row = max(increases, key=lambda row: (row.is_overall_mean, abs(row.metric.estimate)))
+    old, new = row.metric.base_figure, row.metric.new_figure
+    if old and new:
+        decimals = latency_decimals([old.value, new.value])
+        moved = f"rose from {old.text(decimals)} to {new.text(decimals)} ms"
+    else:
+        moved = f"fell from {fixed(row.metric.base, 1)} to {fixed(row.metric.new, 1)}/s"
+    yield f"NEW may be worse: the {_subject(row)} {moved}."
+    yield "The runs cannot confirm that, so run more or longer trials."
+
+
 def _headline(comparison: Comparison) -> Iterator[str]:
     metrics = [metric for metric in comparison.metrics if metric.verdict != "unknown"]
     verdicts = [metric.verdict for metric in metrics]
     total = count(len(metrics), "metric")
-    if comparison.has_uncompared_metrics and not comparison.has_regression:
+    increases = [] if comparison.has_regression else comparison.unconfirmed_increases
+    if increases:
+        yield from _unconfirmed(increases)
+    elif comparison.has_uncompared_metrics and not comparison.has_regression:
         yield "A regression cannot be ruled out, because valid results are missing."
     if not metrics:
         yield "No metric of NEW can be compared with BASE."
     elif row := most_important_change(comparison.rows):
-        subject = metric_name(row.name)
-        if row.name in STATISTICS:
-            subject += " latency"
-        request = f" of {code(shortened(row.request, 60))}" if row.request else ""
         size = percent(abs(row.metric.estimate), sign=False)
         direction = "higher" if row.metric.estimate > 0 else "lower"
         worse, better = (sum(map(verdicts.count, group)) or "none" for group in (WORSE, BETTER))
-        yield f"The {subject}{request} at {row.quorum} is {size} {direction} in NEW."
+        yield f"The {_subject(row)} is {size} {direction} in NEW."
         yield f"Of {total}, {worse} got worse and {better} improved."
+    elif increases:
+        return
     elif comparison.has_uncompared_metrics:
         yield f"No change is confirmed in the other {total}."
     elif {*verdicts} == {"no change"}:

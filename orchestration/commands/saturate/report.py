@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from statistics import median
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -14,7 +13,9 @@ from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
-from orchestration.findings.shown import TOO_LOW, UNRELIABLE, Shown, shown_latency
+from orchestration.findings.configurations import configurations_of
+from orchestration.findings.figure import TOO_LOW, UNRELIABLE, text_of
+from orchestration.findings.latencies import latency_figure
 from orchestration.input_files import RUN_DOCUMENT, read_json
 from orchestration.report import charts as report_charts
 from orchestration.report import marks, sections
@@ -29,6 +30,7 @@ from orchestration.report.document import (
     Table,
     words,
 )
+from orchestration.report.incidents import incidents
 from orchestration.report.markup import literal, printable
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
@@ -44,6 +46,8 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.commands.saturate.results import Point, SaturationSummary
+    from orchestration.config.thresholds import Threshold
+    from orchestration.findings.figure import Figure as Latency
     from orchestration.runs.records import Run
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
@@ -59,14 +63,16 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
     return Document(
         name=summary.run,
         sentence=summary.headline,
-        judgements=[_judgement(summary)],
+        judgements=[_judgement(summary, search.goal.threshold)],
         chart=Chart(
             name="throughput_vs_latency",
             shows="Latency against throughput for each k",
             draw=lambda: draw_rates(search, summary),
         ),
         table=_main_table(summary),
-        warnings=suggestion.after([*flushes, *_warnings(summary)]),
+        warnings=suggestion.after(
+            [*flushes, *at_final_rates(search, summary), *_warnings(summary)]
+        ),
         next_command=suggestion.command,
         details=[
             _rates_table(search.counted, summary),
@@ -81,12 +87,26 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
     )
 
 
-def _judgement(summary: SaturationSummary) -> Judgement:
+def _judgement(summary: SaturationSummary, objective: Threshold) -> Judgement:
     judgement = sections.measured(summary.verdict, summary.status)
-    doubtful = [result.k for result in summary.results if result.limited_by or result.reason]
+    doubtful = [
+        result.k
+        for result in summary.results
+        if result.limited_by or result.reason or result.breach(objective)
+    ]
     if judgement.tone == "good" and doubtful:
         return judgement._replace(text=f"doubtful at k={format_quorums(doubtful)}", tone="doubtful")
     return judgement
+
+
+def at_final_rates(search: SearchRun, summary: SaturationSummary) -> Iterator[Caution]:
+    """Yield what went wrong at the sustained rates. At higher ones, that is expected."""
+    for result in summary.results:
+        if breach := saturate_results.describe_breach(result, search.goal.threshold):
+            yield Caution(f"k={result.k}: {breach}.", "Plan with a lower rate.")
+    final = {(result.k, result.rate) for result in summary.results}
+    rows = [row for row in search.run.rows if (row.k, row.rate) in final]
+    yield from incidents(search.run, configurations_of(rows, search.run.manifest.ack))
 
 
 def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
@@ -119,8 +139,8 @@ def _method(run: Run) -> Prose:
             "complete."
         ),
         (
-            "The result must meet the SLO in most confirmation trials. Its latency is their "
-            "median, counted from when each request was due. Another run may miss the SLO at that "
+            "The result must meet the SLO in most confirmation trials. Its latency is that of all "
+            "their requests, counted from when each was due. Another run may miss the SLO at that "
             "rate."
         ),
         "Trials are too short to reveal compactions, leaks or a slowly growing backlog.",
@@ -133,20 +153,15 @@ def _method(run: Run) -> Prose:
 # The tables of a search for the highest rate.
 
 
-def _latency(run: Run, k: int, point: Point, name: str) -> Shown | None:
-    """Return the median over the trials at a rate, because most trials decide on the SLO."""
+def _latency(run: Run, k: int, point: Point, name: str) -> Latency | None:
     trials = [row for row in run.rows if (row.k, row.rate) == (k, point.rate)]
-    recorded_ms = [value for row in trials if (value := getattr(row.response_ms, name))]
-    shown = shown_latency(trials, name) if recorded_ms else None
-    if shown is None:
-        return None
-    return Shown(getattr(point.response_ms, name) or median(recorded_ms), mark=shown.mark)
+    return latency_figure(trials, name) if trials else None
 
 
 def _latency_column(run: Run, points: Sequence[tuple[int, Point]], name: str) -> Column:
     latencies = [_latency(run, k, point, name) for k, point in points]
     decimals = latency_decimals(latency.value for latency in latencies if latency)
-    return Column(f"{name} (ms)", [marks.marked(latency, decimals) for latency in latencies])
+    return Column(f"{name} (ms)", [text_of(latency, decimals) for latency in latencies])
 
 
 def _main_table(summary: SaturationSummary) -> Table:

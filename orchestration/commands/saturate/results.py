@@ -1,7 +1,6 @@
 """The highest rate that each k sustains: ``saturation.json``, and its results in words.
 
-docs/reference/run-files.md explains the fields. A latency is the median over the trials at a rate:
-if their p99s are 45, 48 and 61 ms, it is 48 ms.
+docs/reference/run-files.md explains the fields.
 """
 
 from __future__ import annotations
@@ -19,13 +18,24 @@ from orchestration.analysis.stats import FIGURES, Effect, effect_of
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
-from orchestration.findings.shown import UNRELIABLE
+from orchestration.findings.figure import UNRELIABLE, Figure
+from orchestration.findings.latencies import latency_figure
 from orchestration.findings.threshold_results import why_no_request
-from orchestration.findings.validity import check_slo, for_slo, refusal
+from orchestration.findings.validity import check_slo, for_slo
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
-from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, plural, series
+from orchestration.text import (
+    ABSENT,
+    count,
+    decimals_for,
+    exact,
+    fixed,
+    latency_decimals,
+    ms,
+    plural,
+    series,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -52,7 +62,9 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
         trials: the number of trials.
         status, reason: as in a trial.
         errors: failed requests, by error code.
-        store_cpu_us, busy, response_ms: as in a trial, but medians over trials.
+        store_cpu_us, busy: as in a trial, but medians over trials.
+        response_ms: the latency of all requests at this rate, if it is not a lower bound.
+        shown_ms: as in a sweep's configuration.
     """
 
     rate: float
@@ -65,6 +77,14 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     store_cpu_us: float | None = None
     busy: float | None = None
     response_ms: TrialLatency
+    shown_ms: dict[str, Figure] = {}
+
+    def breach(self, objective: Threshold) -> Figure | None:
+        """Return the latency of all requests at this rate, if its value misses the SLO."""
+        latency = self.shown_ms.get(objective.quantity)
+        if latency is None or self.status == "generator-bound":
+            return None  # the cluster did not cause it
+        return None if objective.is_met_by(latency.value) else latency
 
 
 class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -99,6 +119,19 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
     trials: int
     reason: str
     points: list[Point]
+
+    def breach(self, objective: Threshold) -> Figure | None:
+        """Return the latency at ``rate`` if most trials met the SLO, but not all their requests."""
+        return self.point.breach(objective) if self.point else None
+
+    def safe_rate(self, objective: Threshold) -> float:
+        """Return the highest rate, up to ``rate``, at which all requests together met the SLO."""
+        rates = (
+            point.rate
+            for point in self.points
+            if point.answer == "met" and not point.breach(objective)
+        )
+        return max((rate for rate in rates if rate <= (self.rate or 0.0)), default=0.0)
 
     @property
     def next_point(self) -> Point | None:
@@ -198,7 +231,9 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         results=results,
         unit=wording.request_noun(manifest) if manifest.custom else msgspec.UNSET,
     )
-    return replace(summary, sentence=_sentence(summary), headline=_headline(summary))
+    return replace(
+        summary, sentence=_sentence(summary), headline=_headline(summary, goal.threshold)
+    )
 
 
 def _result(
@@ -246,10 +281,10 @@ def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str |
     trials = [row for row in rows if configuration.has(row)]
     # CPU contention invalidates no latency here: it may be the limit that the search looks for.
     valid = [replace(row, status="ok") if row.status == "machine-bound" else row for row in trials]
-    medians = {
-        name: median(getattr(row.response_ms, name) for row in trials)
+    values_ms = {
+        name: figure.value
         for name in FIGURES
-        if refusal(valid, name) is None
+        if (figure := latency_figure(valid, name)) and figure.is_valid
     }
     return Point(
         rate=configuration.rate or 0.0,
@@ -261,7 +296,8 @@ def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str |
         errors=configuration.errors,
         store_cpu_us=_median(row.machine.store_cpu_us for row in trials),
         busy=_median(row.machine.busy for row in trials),
-        response_ms=TrialLatency(**medians),
+        response_ms=TrialLatency(**values_ms),
+        shown_ms=configuration.shown_ms,
     )
 
 
@@ -445,9 +481,19 @@ def _is_lower_bound(result: QuorumResult) -> bool:
     return result.found == "at-least" or bool(result.limited_by)
 
 
-def _headline(summary: SaturationSummary) -> str:
+def describe_breach(result: QuorumResult, objective: Threshold) -> str:
+    """Return a clause if the rate met the SLO only in most trials; otherwise ""."""
+    if not (latency := result.breach(objective)):
+        return ""
+    value = latency.text(latency_decimals([latency.value]))
+    return f"{objective.quantity} over all trials at that rate is {value} ms, which misses the SLO"
+
+
+def _headline(summary: SaturationSummary, objective: Threshold) -> str:
     result = _subject(summary)
     base = summary.results[0]
+    if result and (breach := describe_breach(result, objective)):
+        return f"{title(summary)} in {votes_in_words(result)} trials, but {breach}."
     if result is None or result.share_is != "exact":
         return f"{title(summary)}."
     if effect_on_rate(result, base) == "noisy":
@@ -551,7 +597,7 @@ def why_not_met(point: Point, objective: Threshold) -> str:
     if latency_ms is not None and not objective.is_met_by(latency_ms):
         return f"{objective.quantity} {ms(latency_ms)}"
     if point.answer == "missed" and point.status in {"ok", "machine-bound", "generator-bound"}:
-        # The median over all trials meets it, or a distorted trial leaves no valid median.
+        # The latency of all trials meets it, or a distorted trial makes that invalid.
         return "most trials missed the SLO"
     return ": ".join(filter(None, [point.status, point.reason]))
 

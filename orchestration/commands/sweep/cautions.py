@@ -4,17 +4,17 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orchestration.analysis.stats import STATISTICS
-from orchestration.commands.sweep.failures import failures
 from orchestration.commands.sweep.headline import same_except_k
 from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.results import Summary
 from orchestration.findings import causes, wording
-from orchestration.findings.configurations import Configuration
-from orchestration.findings.shown import TOO_HIGH, UNRELIABLE
+from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.findings.figure import TOO_HIGH, UNRELIABLE
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import marks, sections
 from orchestration.report.document import Caution, Judgement
+from orchestration.report.incidents import incidents, often_failing
 from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
@@ -22,16 +22,11 @@ from orchestration.runs.records import Run
 from orchestration.text import count, series
 from orchestration.trials.local_target import is_on_this_machine
 
-# If the p99 is this many times the uncorrected p99, the cluster stalled.
-STALL_RATIO: Final = 2.0
 # These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
 # The usual remedies of these reasons are guesses, which give way to that of the measured cause.
 GUESSED: Final = (Code.CPU_CONTENTION, Code.BACKLOG, Code.LAG_SHARE, Code.GENERATOR_CPU)
 DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
-QUICK: Final = (
-    "With --quick, only k=0 was run. Each other k adds the time to the k-th acknowledgment."
-)
 HARMLESS: Final = Caution(
     "CPU contention or lag made these values too high. The added latency is still valid.",
     mark=TOO_HIGH,
@@ -66,8 +61,8 @@ def _is_doubtful(
     """Whether a statistic is distorted by enough to change a difference between values of k."""
     baseline, *others = same_except_k(configurations, configuration)
     compared = (others or [configuration]) if configuration is baseline else [configuration]
-    return not configuration.response_ms.estimate(statistic) and not all(
-        other.cost_ms and other.cost_ms.estimate(statistic) for other in compared
+    return statistic not in valid_among(configuration.shown_ms) and not all(
+        statistic in valid_among(other.added_ms) for other in compared
     )
 
 
@@ -154,11 +149,6 @@ def _notes(
     ):
         why = literal(reason.describe(run.manifest.engine).removesuffix("."))
         yield Caution(f"At {wording.listed(named, among=keys)}, {why}.", reason.remedy)
-    if stalled := [
-        configuration.key for configuration in configurations if _has_stalled(configuration)
-    ]:
-        cause = f"The cluster stalled at {wording.listed(stalled, among=keys)}."
-        yield Caution(cause, "See the report's chart of latency over time.")
     measured = [
         configuration.shown_ms for configuration in configurations if configuration.shown_ms
     ]
@@ -168,9 +158,12 @@ def _notes(
         yield Caution(f"There are too few samples for {lacking[0]}.", f"Increase {length}.")
 
 
-def _has_stalled(configuration: Configuration) -> bool:
-    corrected, uncorrected = configuration.response_ms.p99, configuration.uncorrected_ms.p99
-    return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
+def _incidents(run: Run, configurations: Sequence[Configuration]) -> list[Caution]:
+    warnings = incidents(run, configurations)
+    if any(map(often_failing, configurations)) and not run.manifest.settings.thresholds:
+        remedy = 'To fail the sweep on errors, pass `--threshold "errors<1%"`.'
+        warnings[0] = warnings[0]._replace(remedy=f"{warnings[0].remedy} {remedy}".strip())
+    return warnings
 
 
 def _conditions(
@@ -178,10 +171,9 @@ def _conditions(
 ) -> Iterator[Caution]:
     manifest = run.manifest
     is_attached = wording.is_attached(run.manifest)
-    if manifest.settings.is_quick:
-        yield Caution(QUICK, mark="Note:")
+    yield from marks.origin_notes(each.shown_ms.get("mean") for each in configurations)
     yield from map(Caution, wording.flush_warnings(manifest))
-    yield from failures(run, configurations)
+    yield from _incidents(run, configurations)
     if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):
         trials = count(sum(bool(row.own_exit_code) for row in run.rows), "trial")
         yield Caution(

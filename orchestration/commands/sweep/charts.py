@@ -16,10 +16,11 @@ from orchestration.commands.sweep.requests import decimals_of, names_by_cost
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.findings import wording
 from orchestration.findings.configurations import response_times
+from orchestration.findings.figure import text_of
 from orchestration.findings.validity import model_of
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, TICK_PERCENTS, VERMILLION
-from orchestration.report.marks import marked, point_style
+from orchestration.report.marks import point_style
 from orchestration.report.markup import spans
 from orchestration.report.sections import shortened
 from orchestration.text import exact, plural
@@ -111,7 +112,7 @@ def _draw_series(
         for configuration in configurations
         if name in configuration.shown_ms
     ]
-    has_room = all(len(marked(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
+    has_room = all(len(text_of(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
     is_above = name == "p99"
     top = axes.get_ylim()[1]
     for configuration, shown in points:
@@ -125,7 +126,7 @@ def _draw_series(
         axes.plot(places, trials, ".", ms=5, color=colour, alpha=0.55, mew=0)
         if has_room:
             axes.annotate(
-                marked(shown, decimals),
+                text_of(shown, decimals),
                 (configuration.k, height),
                 xytext=(0, 8 if is_above else -8),
                 textcoords="offset points",
@@ -306,7 +307,7 @@ def draw_requests(
             axes.barh(y, cost.value, 0.8 * height, color=pale, ec=colour, fill=not cost.mark)
             ends = cost.ci95 or (cost.value, cost.value)
             axes.plot(ends, [y, y], color=INK, lw=1.5, marker="|" if cost.ci95 else "")
-            text = f"{marked(cost, decimals_of(configurations, name), sign=True)} (k={other.k})"
+            text = f"{text_of(cost, decimals_of(configurations, name), sign=True)} (k={other.k})"
             axes.annotate(text, (max(*ends, 0), y), (5, -4), textcoords="offset points", size=11)
         axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])
         axes.invert_yaxis()

@@ -6,7 +6,7 @@ from orchestration.text import count, exact
 
 
 def is_derived(run: Run, k: int) -> bool:
-    return run.manifest.settings.is_quick and k > 0
+    return any(row.is_derived for row in run.rows if row.k == k)
 
 
 def trials_run(run: Run) -> list[TrialRow]:

@@ -13,7 +13,7 @@ from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
-from orchestration.findings.configurations import PARITIES, response_times
+from orchestration.findings.configurations import PARITIES, response_times, valid_among
 from orchestration.findings.validity import has_failed
 from orchestration.report import sections
 from orchestration.report.hgrm import to_hgrm
@@ -23,7 +23,7 @@ from orchestration.runs.folder import to_json
 from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE
 from orchestration.runs.reasons import Code, Reason
 from orchestration.system.files import MADE_BY
-from orchestration.text import count, fixed
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -174,9 +174,9 @@ def _describe_results(run: Run, configuration: Configuration, decimals: int) -> 
         if rate is not None
     ]
     latencies = [
-        f"{name} {fixed(value, decimals)} ms"
-        for name in STATISTICS
-        if (value := getattr(configuration.response_ms, name)) is not None
+        f"{name} {figure.text(decimals)} ms"
+        for name, figure in valid_among(configuration.shown_ms).items()
+        if name in STATISTICS
     ]
     counts = f"{count(configuration.trials, 'trial')}, {count(configuration.headline_ok, 'sample')}"
     if is_derived(run, configuration.k):

@@ -16,7 +16,8 @@ from orchestration.findings.configurations import (
     latency_effect,
     throughput_change,
 )
-from orchestration.report.marks import marked
+from orchestration.findings.figure import text_of
+from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
 from orchestration.runs.records import WRITE
@@ -93,9 +94,12 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     subject = plural(noun if run.manifest.custom else main.operation.replace("_", "-"))
     results: tuple[Configuration | Operation, Configuration | Operation] = main, baseline
     names = names_by_cost([main], main) if run.manifest.custom else []
-    if len(names) > 1 and main.operations[names[0]].shown_cost_ms:
-        subject = code(shortened(names[0], 80))
-        results = main.operations[names[0]], baseline.operations[names[0]]
+    if len(names) > 1 and (name := next((name for name in names if _has_cost(name, main)), None)):
+        subject = code(shortened(name, 80))
+        results = main.operations[name], baseline.operations[name]
+    elif main.is_handful and main.headline_ok:
+        requests = count(main.headline_ok, noun)
+        return f"Only {requests} succeeded when {action}, which is too few for a result", ""
     trials = [row for row in run.rows if main.has(row)]
     was_run = not is_derived(run, main.k)
     latency = _latency(action, f"mean latency of {subject}", *results, baseline.k, was_run=was_run)
@@ -105,6 +109,20 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
         return latency, _throughput(change, noun)
     delays = f", with {wording.delays(trials[0])}" if any(trials[0].delay_ms or ()) else ""
     return latency, f"The load was {wording.load(trials[0], noun)}{delays}"
+
+
+def _has_cost(name: str, main: Configuration) -> bool:
+    request = main.operations[name]
+    return request.shown_cost_ms is not None and not request.is_handful
+
+
+def many_failures(run: Run, configurations: Sequence[Configuration]) -> str:
+    """Return a sentence on the k at which most requests failed, unless all had only a few."""
+    failing = [pair for pair in wording.labeled(configurations) if often_failing(pair[1])]
+    if not failing:
+        return ""
+    label, worst = max(failing, key=lambda pair: (sum(pair[1].errors.values()), pair[1].k))
+    return f"At {label}, {failure_in_words(worst, wording.request_noun(run.manifest))}"
 
 
 def _latency(
@@ -122,7 +140,7 @@ def _latency(
     if new is None:
         return f"No latency could be measured when {action}"
     decimals = latency_decimals(shown.value for shown in (new, old) if shown)
-    before, after = marked(old, decimals), marked(new, decimals)
+    before, after = text_of(old, decimals), text_of(new, decimals)
     if cost is None:
         return f"The {metric} is {after} ms when {action}"
     span = f"from {before}{f' ms at k={base_k}' if base_k else ''} to {after} ms"

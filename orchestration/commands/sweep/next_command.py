@@ -39,9 +39,6 @@ QUIET_SHARE: Final = 0.1
 LEAST_RATE: Final = 30.0  # three MongoDB members keep two cores busy at 100/s
 RATE_CEILINGS: Final = (260.0, LEAST_RATE)
 USER_CEILINGS: Final = (4, 1)
-# The first or the last request of a schedule may fall outside the measured period.
-P99_REQUESTS: Final = SAMPLES_NEEDED["p99"] + 1
-P95_REQUESTS: Final = SAMPLES_NEEDED["p95"] + 1
 CANNOT_MEASURE: Final = (
     "Unless other programs were running, this machine cannot measure this without distortion."
 )
@@ -90,11 +87,14 @@ def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, 
         thresholds = parse_thresholds(run.manifest.settings.thresholds, "A threshold of the run")
         if any(limit.quantity == "rate" and not limit.is_met_by(rate) for limit in thresholds):
             return "", {}
+        trials = sum(row.key == first.key for row in run.rows)
+        # The first or the last request of a schedule may fall outside the measured period.
+        for_p99, for_p95 = (SAMPLES_NEEDED[name] / trials + 1 for name in ("p99", "p95"))
         if needs_p99 or thresholds:
             headline_share = first.headline_ok / first.samples if first.headline_ok else 1.0
-            needed_s = P99_REQUESTS / (rate * headline_share)
+            needed_s = for_p99 / (rate * headline_share)
         else:
-            needed_s = duration_at(rate, (P99_REQUESTS, P95_REQUESTS))  # p95 if p99 takes too long
+            needed_s = duration_at(rate, (for_p99, for_p95))  # p95 if p99 takes too long
         duration_s = math.ceil(max(needed_s, first.duration_s))
         change = "at a lower rate" if first.rate else "at a low rate instead of in a closed loop"
         return change, {"--rate": rate, "--duration": duration_s, "--users": None}

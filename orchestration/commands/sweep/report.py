@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep import derived, requests, results, tables
-from orchestration.commands.sweep.cautions import QUICK, cautions, status
+from orchestration.commands.sweep.cautions import cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
 from orchestration.commands.sweep.files import files
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
@@ -15,13 +15,15 @@ from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import BURN_IN
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.findings import threshold_results, wording
+from orchestration.findings.configurations import valid_among
+from orchestration.findings.figure import text_of
 from orchestration.report import sections
 from orchestration.report.document import Chart, Document, Judgement, Prose, Result, Terms
-from orchestration.report.marks import LEGEND, marked
+from orchestration.report.marks import LEGEND, ORIGINS
 from orchestration.report.markup import code, literal
 from orchestration.runner.run_types import RunType
 from orchestration.runs.records import read_run
-from orchestration.text import count, plural
+from orchestration.text import count, exact, plural, span
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -125,13 +127,14 @@ def document(run: Run, summary: Summary) -> Document:
 
 def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator[Result]:
     for name, other in main.operations.items() if main and not run.manifest.custom else ():
-        mean = marked(
+        mean = text_of(
             other.shown_ms.get("mean"), requests.decimals_of(summary.configurations, name)
         )
         yield Result(f"Mean {name.replace('_', '-')} latency", f"{mean} ms at k={summary.main_k}")
-    if main and main.disk_cost_ms and (disk := main.disk_cost_ms.estimate("mean")):
-        added = wording.with_interval(disk, page_decimals(summary.configurations), sign=True)
+    if main and (disk := valid_among(main.disk_added_ms).get("mean")):
+        added = disk.text(page_decimals(summary.configurations), sign=True, margin=True)
         yield Result(f"Added by {main.ack}", f"{added} ms at k={main.k}")
+    yield from _measured_time(run, summary)
     for outcome in summary.thresholds:
         word = "FAILED" if outcome.status == "breached" else outcome.status
         value = threshold_results.finding(outcome)
@@ -142,6 +145,15 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
         if run.manifest.custom and main and len(main.operations) > 1 and not threshold.request:
             name += f" of all {plural(wording.request_noun(run.manifest))}"
         yield Result(name, literal(value), verdict, sections.TONES[outcome.status])
+
+
+def _measured_time(run: Run, summary: Summary) -> Iterator[Result]:
+    """No interval covers a stall that the run did not meet."""
+    times_s = sorted(configuration.measured_s for configuration in summary.configurations)
+    if times_s and times_s[0]:
+        measured = span(exact(round(time_s, 1)) for time_s in (times_s[0], times_s[-1]))
+        where = "k=0" if run.manifest.settings.is_quick else "each k"
+        yield Result("Measured", f"{measured} s at {where}, so a rarer stall may not show")
 
 
 OPEN_LOOP: Final = (
@@ -156,10 +168,12 @@ CLOSED_LOOP: Final = (
 
 def method(run: Run) -> Terms:
     order = "Each block ran one trial at every k, in random order."
+    if run.manifest.settings.is_quick:
+        order = ORIGINS["derived"]
     terms = {
         "Latency": CLOSED_LOOP if any(row.users for row in run.rows) else OPEN_LOOP,
-        "Trials": f"{QUICK if run.manifest.settings.is_quick else order} Results and their "
-        "intervals are computed over trials, and differences within blocks.",
+        "Trials": f"{order} Each statistic is that of all requests at a k. Its interval follows "
+        "from how much the trials differ, and a difference compares the trials of a block.",
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
         "Tables": f"{LEGEND} A marked difference can err in either direction.",
     }

@@ -10,11 +10,12 @@ from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, merge_histograms
 from orchestration.findings.configurations import configurations_of, latency_effect
+from orchestration.findings.figure import TOO_LOW, text_of
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
-from orchestration.report.marks import LEGEND, marked
+from orchestration.report.marks import LEGEND
 from orchestration.runs.records import OperationRow, Run, TrialRow, response_histogram
 from orchestration.text import latency_decimals
 
@@ -34,7 +35,7 @@ def with_rare_names_pooled(
         name
         for configuration in configurations
         for name, operation in configuration.operations.items()
-        if "mean" not in operation.too_few_for
+        if operation.ok >= configuration.trials
     )
     needed = min(2, sum(configuration.status != "invalid" for configuration in configurations))
     rare = {name for name in _succeeded(configurations) if measured[name] < needed}
@@ -63,7 +64,9 @@ def names_by_cost(configurations: Sequence[Configuration], main: Configuration |
     def added_ms(name: str) -> tuple[bool, float]:
         if name not in operations or (added := operations[name].shown_cost_ms) is None:
             return False, -math.inf
-        return latency_effect(operations[name], "mean") == "higher", added.value
+        # A request must not drop out of sight because it also fails.
+        is_real = latency_effect(operations[name], "mean") == "higher" or added.mark == TOO_LOW
+        return is_real, added.value
 
     names = sorted({name for configuration in configurations for name in configuration.operations})
     return sorted(names, key=added_ms, reverse=True)
@@ -99,8 +102,8 @@ def overview(
         columns.append(
             Column(
                 label,
-                [marked(*cell, sign=is_added, margin=is_added) for cell in cells],
-                short=[marked(*cell, sign=is_added) for cell in cells],
+                [text_of(*cell, sign=is_added, margin=is_added) for cell in cells],
+                short=[text_of(*cell, sign=is_added) for cell in cells],
                 rank=int(is_added and configuration is not main),
                 spares_at=2,
             )
@@ -139,7 +142,7 @@ def percentiles(
             Column(
                 name,
                 [
-                    marked(result.shown_ms.get(name), places, margin=True)
+                    text_of(result.shown_ms.get(name), places, margin=True)
                     for result, places in results
                 ],
             )

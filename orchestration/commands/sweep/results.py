@@ -14,6 +14,7 @@ from orchestration.commands.sweep.headline import (
     headline,
     is_cost_hidden,
     main_configuration,
+    many_failures,
     same_except_k,
 )
 from orchestration.commands.sweep.next_command import suggest
@@ -26,8 +27,9 @@ from orchestration.findings.configurations import (
     RunVerdict,
     configurations_of,
     latency_effect,
+    valid_among,
 )
-from orchestration.findings.shown import UNRELIABLE, Shown
+from orchestration.findings.figure import UNRELIABLE
 from orchestration.findings.threshold_results import (
     RunResult,
     ThresholdResult,
@@ -125,7 +127,8 @@ def summarise(run: Run) -> Summary:
     )
     if verdict == "violated":
         title, second = "The replicas have different data, so this run gives no guarantee", title
-    text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
+    failures = many_failures(run, configurations)
+    text = " ".join(f"{sentence}." for sentence in (title, second, failures) if sentence)
     was_busy = main and not doubt and (is_hidden or _was_busy(run, configurations, main))
     advice, command = suggest(run, configurations) if was_busy else Suggestion()
     guarantees = []
@@ -161,10 +164,18 @@ def summarise(run: Run) -> Summary:
 
 
 def _without_costs(configuration: Configuration) -> Configuration:
-    shown = configuration.shown_cost_ms
-    if shown is not None:
-        shown = Shown(shown.value, mark=shown.mark or UNRELIABLE)
-    return replace(configuration, cost_ms=None, disk_cost_ms=None, shown_cost_ms=shown)
+    added = {
+        statistic: replace(figure, ci95=None, mark=figure.mark or UNRELIABLE)
+        for statistic, figure in configuration.added_ms.items()
+    }
+    return replace(
+        configuration,
+        cost_ms=None,
+        disk_cost_ms=None,
+        added_ms=added,
+        disk_added_ms={},
+        shown_cost_ms=added.get("mean"),
+    )
 
 
 def _was_busy(run: Run, configurations: Sequence[Configuration], main: Configuration) -> bool:
@@ -199,10 +210,7 @@ def _lacks_baseline(configurations: Sequence[Configuration]) -> bool:
     baselines = [
         same_except_k(configurations, configuration)[0] for configuration in configurations
     ]
-    has_costs = any(
-        configuration.cost_ms and configuration.cost_ms.mean is not None
-        for configuration in configurations
-    )
+    has_costs = any("mean" in valid_among(each.added_ms) for each in configurations)
     return not has_costs and not any(baseline.is_quotable for baseline in baselines)
 
 

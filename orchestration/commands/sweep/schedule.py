@@ -120,7 +120,7 @@ def _measure_block(
 def is_distorted(row: TrialRow) -> bool:
     """Whether the load generator or the machine distorted a trial.
 
-    Other trials are results, even if the store fell behind, failed requests, had a leader
+    Other trials are results, even if the store stalled, fell behind, failed requests, had a leader
     failure or has replicas that differ.
     """
     if row.parity.status in {"error", "mismatch"}:
@@ -130,4 +130,5 @@ def is_distorted(row: TrialRow) -> bool:
         return row.cause.code == Code.ENDED_EARLY or not row.offered
     if row.cause.code == Code.CONNECTION_LIMIT:
         return False  # a repeat would have no more connections
-    return row.status in {"machine-bound", "generator-bound"}
+    # The database's own work during a stall, or the flood after it, can fill the cores.
+    return row.status in {"machine-bound", "generator-bound"} and not row.stall_ms

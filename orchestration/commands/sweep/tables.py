@@ -13,10 +13,10 @@ from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
-from orchestration.findings.wording import with_interval
+from orchestration.findings.configurations import valid_among
+from orchestration.findings.figure import text_of
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
-from orchestration.report.marks import marked
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import ABSENT, exact, fixed, plural, series
 
@@ -33,11 +33,11 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     for name, rank in {"mean": 0, "p50": 1, "p95": 3, "p99": 2, "max": 2}.items():
         values = [configuration.shown_ms.get(name) for configuration in configurations]
         if name == "mean" or any(values):
-            texts = [marked(value, decimals) for value in values]
+            texts = [text_of(value, decimals) for value in values]
             columns.append(Column(name if rank else "mean (ms)", texts, rank=rank))
     if any(costs := [configuration.shown_cost_ms for configuration in configurations]):
-        texts = [marked(cost, decimals, sign=True, margin=True) for cost in costs]
-        short = [marked(cost, decimals, sign=True) for cost in costs]
+        texts = [text_of(cost, decimals, sign=True, margin=True) for cost in costs]
+        short = [text_of(cost, decimals, sign=True) for cost in costs]
         columns.append(Column("added (ms)", texts, short=short, short_heading="added", spares_at=3))
     nouns = plural(wording.request_noun(run.manifest))
     columns += _count_columns(run, configurations, nouns)
@@ -50,7 +50,6 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
             columns.append(Column("succeeded/s", rates, rank=1, short_heading="ok/s"))
         else:
             columns.append(Column(f"{nouns}/s", rates, rank=1, short_heading="per s"))
-    columns += _source_columns(run, [configuration.k for configuration in configurations])
     followers = plural(wording.engine_of(run.manifest).follower_noun)
     caption = (
         f"Each write waits for k {followers}. The added latency is the mean minus that of the "
@@ -88,20 +87,20 @@ def intervals_table(configurations: Sequence[Configuration]) -> Table:
     """Return the valid latencies and differences with their confidence intervals."""
     decimals = page_decimals(configurations)
     rows = [
-        (name, quantity, latency)
+        (name, quantity, valid)
         for name, configuration in wording.labeled(configurations)
-        for quantity, latency in {
-            "latency": configuration.response_ms,
-            "added by k": configuration.cost_ms,
-            "added by the disk": configuration.disk_cost_ms,
+        for quantity, figures in {
+            "latency": configuration.shown_ms,
+            "added by k": configuration.added_ms,
+            "added by the disk": configuration.disk_added_ms,
         }.items()
-        if latency and any(map(latency.estimate, STATISTICS))
+        if (valid := valid_among(figures))
     ]
     columns = [
         words("quorum", [name for name, _, _ in rows]),
         words("quantity (ms)", [quantity for _, quantity, _ in rows]),
         *(
-            Column(name, [with_interval(latency.estimate(name), decimals) for *_, latency in rows])
+            Column(name, [text_of(valid.get(name), decimals, margin=True) for *_, valid in rows])
             for name in STATISTICS
         ),
     ]

@@ -4,20 +4,18 @@
 `lifecycle.open_cluster` starts it, and every manifest stores it.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import ClassVar, Final, Literal, NamedTuple, Self, get_args
+from typing import ClassVar, Final, Literal, Self, get_args
 
 import msgspec
 
 from orchestration.analysis.links import (
     Link,
-    leaders_zone,
     links_per_follower,
     range_of,
     same_links,
 )
-from orchestration.text import exact
 
 Place = Literal["local", "compose", "attached"]
 """The name of a kind of location, as in ``--in`` and in the keys of `Engine.places`."""
@@ -75,15 +73,6 @@ class Attached(msgspec.Struct, frozen=True, tag_field="place", tag="attached"):
 
 
 Location = Local | Compose | Attached
-
-
-class Difference(NamedTuple):
-    """A field in which two specs differ, the option that sets it, and both values as text."""
-
-    field: str
-    option: str
-    ours: str
-    theirs: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,64 +136,3 @@ class ClusterSpec:
     def with_followers(self, followers: int) -> Self:
         """Return the spec of a cluster with only the first so many followers."""
         return replace(self, followers=followers, links=self.links[: max(followers, 1)])
-
-    def differences(self, other: "ClusterSpec") -> list[Difference]:
-        """Return the fields that make the results of two clusters incomparable.
-
-        The location is not compared, so that a local cluster can stand in for an existing one. A
-        value that either spec leaves open is unknown, and therefore not a difference.
-        """
-        fields = [
-            Difference("engine", "--engine", self.engine, other.engine),
-            Difference(
-                "number of followers", "--followers", str(self.followers), str(other.followers)
-            ),
-            Difference("acknowledgment level", "--ack", self.ack, other.ack),
-            *(
-                Difference(f"setting {name}", "--set", value, other.settings.get(name, ""))
-                for name, value in self.settings.items()
-            ),
-        ]
-        if self.links and other.links and self.followers == other.followers:
-            fields += self._link_fields(other)
-        return [field for field in fields if field.ours and field.theirs not in {"", field.ours}]
-
-    def _link_fields(self, other: "ClusterSpec") -> Iterator[Difference]:
-        ours, theirs = self.link_per_follower, other.link_per_follower
-        delays = [
-            (_delay_text(our), _delay_text(their)) for our, their in zip(ours, theirs, strict=False)
-        ]
-        yield from _first_difference("link delay", delays)
-        zones = [
-            (our.zone or "none", their.zone or "none")
-            for our, their in zip(ours, theirs, strict=False)
-        ]
-        yield from _first_difference("zone", zones)
-        if all(our == their for our, their in zones):
-            our_zone = leaders_zone(ours)[0] or "none"
-            their_zone = leaders_zone(theirs)[0] or "none"
-            yield Difference("leader's zone", "--leader-zone", our_zone, their_zone)
-        if self.has_delays and other.has_delays:
-            yield Difference(
-                "delay model", "--delay-model", self.delay_model or "", other.delay_model or ""
-            )
-
-
-def _first_difference(name: str, pairs: list[tuple[str, str]]) -> list[Difference]:
-    """Compare a value per follower, and name the first follower unless all differ alike."""
-    return [
-        Difference(f"{name} of follower {number}" if len({*pairs}) > 1 else name, "--delay", *pair)
-        for number, pair in enumerate(pairs, 1)
-        if pair[0] != pair[1]
-    ][:1]
-
-
-def _delay_text(link: Link) -> str:
-    """Return "1 to 3 ms", followed by whatever else sets the link's delays apart."""
-    (_, shortest_ms), *between, (_, longest_ms) = link.delay_ms
-    text = f"{exact(shortest_ms)} to {exact(longest_ms)} ms"
-    if quantiles := [f"p{exact(100 * share)} {exact(ms)}" for share, ms in between]:
-        text += f" ({', '.join(quantiles)})"
-    if link.ack_ms:
-        text += f" plus {exact(link.ack_ms)} ms per acknowledgment"
-    return text

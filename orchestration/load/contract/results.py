@@ -113,6 +113,7 @@ class TrialResult:
     connections: int = 0  # how many connections it had when the first of them waited
     # The shortest latency of each operation, warm-up included: what it takes without any queue.
     fastest_ms: dict[str, float] = field(default_factory=dict)
+    silences_ms: dict[str, float] = field(default_factory=dict)  # see `Silences`
 
     @property
     def completed(self) -> int:
@@ -175,6 +176,10 @@ class TrialResult:
             fastest_ms={
                 name: min(part.fastest_ms.get(name, math.inf) for part in parts)
                 for name in sorted({name for part in parts for name in part.fastest_ms})
+            },
+            silences_ms={
+                name: max(part.silences_ms.get(name, 0.0) for part in parts)
+                for name in sorted({name for part in parts for name in part.silences_ms})
             },
             pause_ms=_mean_pause_ms(parts),
             has_arrival_times=bool(parts) and all(part.has_arrival_times for part in parts),

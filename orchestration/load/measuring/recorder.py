@@ -22,6 +22,7 @@ from orchestration.load.contract.results import (
     timeline_path,
     write_process,
 )
+from orchestration.load.contract.silences import Silences
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S
 
 if TYPE_CHECKING:
@@ -110,6 +111,7 @@ class Recorder:
         self._open_at_start = self._open_at_end = self._ok_in_window = 0
         self._queued = self._connections = 0
         self._fastest_ms: dict[str, float] = {}
+        self._silences = Silences()
         self._last_end_ns = start_ns
         self._names: set[str] = set()
         self._second: dict[str, Ended] = {}
@@ -141,6 +143,9 @@ class Recorder:
                 second.errors.setdefault(kind, LatencyCounts()).add(response_ns)
             if intended_ns >= self._late_ns:
                 continue
+            self._silences.add(
+                operation, exchange.start_ns, end_ns, is_measured=end_ns >= window_start_ns
+            )
             # The achieved rate counts all that ended in the window, even if they were due before.
             if window_start_ns <= end_ns < window_end_ns:
                 self._ok_in_window += error is None
@@ -238,6 +243,7 @@ class Recorder:
             queued=self._queued,
             connections=self._connections,
             fastest_ms=dict(self._fastest_ms),
+            silences_ms=self._silences.longest_ms,
         )
 
     def _note_fastest(self) -> None:

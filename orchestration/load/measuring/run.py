@@ -316,19 +316,19 @@ def _log_summary(result: TrialResult) -> None:
     if not result.operations:
         logger.warning("Nothing was measured, because no request was scheduled after the warm-up.")
     for name, operation in result.operations.items():
-        response = operation.histograms["response"]
-        p50_ns, p99_ns = response.upper_percentiles_ns((50, 99))
+        latency = ""
+        if operation.ok:
+            p50_ns, p99_ns = operation.histograms["response"].upper_percentiles_ns((50, 99))
+            latency = f"; latency p50 {p50_ns / NS_PER_MS:.2f} ms, p99 {p99_ns / NS_PER_MS:.2f} ms"
         causes = ", ".join(f"{code}: {number}" for code, number in operation.errors.items())
         logger.info(
-            "%s: %d succeeded, %d failed%s, %d dropped; latency p50 %.2f ms, p99 %.2f ms "
-            "(without any warm-up)",
+            "%s: %d succeeded, %d failed%s, %d dropped%s (without any warm-up)",
             name,
             operation.ok,
             sum(operation.errors.values()),
             f" ({causes})" if causes else "",
             result.dropped,
-            p50_ns / NS_PER_MS,
-            p99_ns / NS_PER_MS,
+            latency,
         )
 
 

@@ -14,7 +14,8 @@ from orchestration.findings.foreseen import foreseen
         ("mean < 5ms", {"duration_s": 0.1}, None),
         ("errors < 1%", {"duration_s": 0.1}, None),
         ("p99 < 5ms", {"rate_per_s": 100.0}, "Pass --duration 10s or more"),
-        ("p99.9 < 5ms", {}, "requires 10,000 acknowledged writes per trial. Pass --duration 39s"),
+        ("p99 < 5ms", {"rate_per_s": 100.0, "trials": 3}, None),
+        ("p99.9 < 5ms", {}, "requires 10,000 acknowledged writes at each k. Pass --duration 39s"),
         ("p99 < 5ms", {"arrivals": "poisson"}, "--duration 5s"),
         ("p99 of scan < 5ms", {"workload": "ycsb-e"}, "--duration 5s"),
         ("p50 < 5ms", {"workload": "ycsb-e"}, None),
@@ -23,7 +24,7 @@ from orchestration.findings.foreseen import foreseen
 )
 def test_trials_that_are_too_short_get_a_warning(text, changes, words):
     usual = {"links": same_links(1, (0.0, 0.0)), "rate_per_s": 260.0, "thresholds": (text,)}
-    request = SweepRequest.from_options(usual | changes)
+    request = SweepRequest.from_options(usual | {"trials": 1} | changes)
     warnings = foreseen(to_scenario(request, fresh_seed=1))
     assert (words in warnings[0]) if words else warnings == []
 
@@ -53,9 +54,9 @@ def test_trials_that_are_too_short_get_a_warning(text, changes, words):
             ["At k=1-5, trials will end before clients", "longer --duration"],
         ),
         ({"links": same_links(1, (4_000.0, 4_000.0)), "users": 3, "duration_s": 4.0}, []),
-        ({"rate_per_s": 0.2, "duration_s": 3.0}, ["report no latency", "--duration 5s or more"]),
-        ({"rate_per_s": 0.2, "duration_s": 5.0}, []),
-        ({"rate_per_s": 1.0, "workload": "mixed", "read_share": 0.9}, ["1 acknowledged write per"]),
+        ({"rate_per_s": 0.04, "duration_s": 3.0}, ["report no latency", "--duration 5s or more"]),
+        ({"rate_per_s": 0.04, "duration_s": 5.0}, []),
+        ({"rate_per_s": 0.2, "workload": "mixed", "read_share": 0.9}, ["1 acknowledged write at"]),
         ({"thresholds": ("p99 < 90ms",)}, ["At k=4-5, the threshold p99 < 90ms is unlikely"]),
         ({"thresholds": ("mean < 60ms at k=0-4",)}, ["At k=4, the threshold mean < 60ms at k=0-4"]),
         ({"thresholds": ("p99 > 9s", "max < 5ms", "errors < 1%", "mean of write < 90ms")}, []),

@@ -6,6 +6,7 @@ import pytest
 
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
+from orchestration.findings.figure import Figure
 from orchestration.findings.threshold_results import Check, ThresholdResult, finding, result_of
 from orchestration.findings.wording import labels
 from tests.orchestration.report import simulated
@@ -33,7 +34,8 @@ def scenario(*texts):
 def check(measured=45.2, **changes):
     """A check of k=3 that passed."""
     cell = {"scenario": "writes", "ack": "memory", "rate": 100.0, "users": None, "k": 3}
-    return Check(**cell | {"status": "passed", "measured": measured} | changes)
+    figure = None if measured is None else Figure(measured, changes.get("ci95"))
+    return Check(**cell | {"status": "passed", "measured": measured, "figure": figure} | changes)
 
 
 def outcome(*checks, status="passed", limit=50.0, **changes):

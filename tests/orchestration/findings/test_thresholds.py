@@ -149,17 +149,18 @@ def test_equal_objectives_count_once_and_too_many_are_refused():
 @pytest.mark.parametrize(
     ("text", "status"),
     [
-        ("p99 < 41ms", "unclear"),
-        ("p99 > 41ms", "unclear"),
-        ("p99 < 43.4ms", "unclear"),
-        ("p99 < 0.0436s", "passed"),
-        ("p99 >= 43.6ms", "breached"),
+        ("p99 < 42ms", "unclear"),
+        ("p99 > 42ms", "unclear"),
+        ("p99 < 45ms", "unclear"),
+        ("p99 < 0.05s", "passed"),
+        ("p99 >= 50ms", "breached"),
         ("p99 < 38400us", "breached"),
         ("p99 > 38.4ms", "passed"),
         ("mean < 11ms", "passed"),
-        ("p50 < 11ms", "breached"),
-        ("p50 <= 11ms", "passed"),
-        ("p95 < 31ms", "passed"),
+        ("mean < 10ms", "breached"),
+        ("mean <= 10ms", "passed"),
+        ("p50 < 10.9ms", "breached"),
+        ("p95 < 33ms", "passed"),
         ("max < 80ms", "breached"),
         ("rate > 98/s", "passed"),
         ("rate > 99/s", "breached"),
@@ -168,7 +169,7 @@ def test_equal_objectives_count_once_and_too_many_are_refused():
     ],
 )
 def test_value_is_compared_with_the_limit_in_its_unit(text, status):
-    """All of the interval decides: p99 is 41 ±2.5 ms; 31 of 3,031 requests failed."""
+    """All of the interval decides: p99 is 42 ms, from 41 to 49; 31 of 3,031 requests failed."""
     errors = {"timeout": 30, "outcome_unknown": 1}
     rows = [row(1, 0, errors=errors), row(1, 1), row(1, 2)]
     assert outcome(text, *rows).status == status
@@ -179,11 +180,10 @@ def test_check_has_the_measured_value_and_its_interval():
     evaluated = outcome("p99 < 0.05s", row(1, 0), row(1, 1), row(1, 2))
     (check,) = evaluated.checks
     assert (evaluated.limit, evaluated.unit, evaluated.text) == (50.0, "ms", "p99 < 0.05s")
-    assert check.measured == 41.0
+    assert check.measured == pytest.approx(42.0, rel=0.001)
     assert check.ci95 is not None
     low, high = check.ci95
-    assert low + high == pytest.approx(82.0)
-    assert 38 < low < 40
+    assert 40 < low < check.measured < high < 50
     assert (check.k, check.rate, check.scenario, check.reason) == (1, 100.0, "writes", "")
 
 
@@ -201,8 +201,8 @@ def test_worst_configuration_decides_and_the_others_are_reported():
 @pytest.mark.parametrize(
     ("changes", "text", "reason"),
     [
-        ({"samples": 99}, "p99 < 50ms", "no p99: it requires 1,000 acknowledged writes per"),
-        ({"samples": 0}, "p99 < 50ms", "no p99: one trial had no acknowledged writes"),
+        ({"samples": 99}, "p99 < 50ms", "no p99: it requires 1,000 acknowledged writes, and"),
+        ({"samples": 0}, "p99 < 50ms", "no p99: the trials had no acknowledged writes"),
         ({"samples": 0}, "errors < 1%", "no data: no request finished"),
         ({"response_ms": TrialLatency(1, 2, 3, 4, None)}, "max < 9ms", "no max: one trial did not"),
         ({"status": "saturated", "reason": "too slow"}, "p99 > 50ms", "saturated: too slow"),
@@ -220,7 +220,7 @@ def test_invalid_result_is_unknown_with_a_reason(changes, text, reason):
 
 
 @pytest.mark.parametrize(
-    "text", ["rate > 95/s", "errors < 1%", "p99 < 50ms", "p50 <= 1s", "p99.9 of read < 50ms"]
+    "text", ["rate > 95/s", "errors < 1%", "p99 < 50ms", "p50 <= 1s", "p99.9 < 50ms"]
 )
 def test_saturated_store_breaches_rate_error_and_latency_thresholds(text):
     """Its latencies are not reported, but they grow for as long as the load lasts."""
@@ -257,7 +257,7 @@ def test_the_rate_of_clients_that_wait_has_an_interval():
 
 
 def test_an_objective_may_be_about_any_operation_and_percentile():
-    """They are taken from the histograms of that operation, each trial's, with an interval."""
+    """They are taken from the histograms of that operation, with an interval."""
     times = [tenths / 10 for tenths in range(1, 10_001)]  # as many as a p99.9 requires
     operations = {"write": operation(*times), "read": operation(*times, *[5_000.0] * 100)}
     trials = [row(1, block, operations=operations) for block in range(3)]
@@ -273,26 +273,27 @@ def test_an_objective_may_be_about_any_operation_and_percentile():
         assert (check.ci95 is None) == text.startswith("max")
 
 
-@pytest.mark.parametrize(("quantity", "needed"), [("p50", 0.02), ("p95", 0.2), ("p99.9", 10)])
-def test_higher_percentile_requires_more_samples(quantity, needed):
-    """By the same rule as those of a report."""
-    assert threshold_results.samples_needed(quantity) == needed * threshold_results.samples_needed(
-        "p99"
-    )
-    assert threshold_results.samples_needed("mean") == 1
+def test_samples_of_all_trials_count_together():
+    trials = [row(1, block, samples=250) for block in range(4)]
+    assert outcome("p99 < 1s", *trials[:3]).status == "unknown"
+    assert outcome("p99 < 1s", *trials).status == "passed"
+
+
+def test_stall_in_one_trial_of_five_breaches_a_limit_that_the_average_p99_meets():
+    stalled = TrialLatency(130, 11, 800, 960, 1_000)
+    trials = [row(1, 0, response_ms=stalled), *(row(1, block) for block in range(1, 5))]
+    (check,) = outcome("p99 < 250ms", *trials).checks
+    assert (check.status, round(check.measured, -1)) == ("breached", 800)
 
 
 def test_a_percentile_of_too_few_requests_is_unknown():
     """The reason names the operation and the required number of samples."""
     few = row(1, operations={"write": operation(1.0), "read": operation(1.0, 2.0)})
     (check,) = outcome("p99 of read < 5ms", few).checks
-    needed = threshold_results.samples_needed("p99")
     assert check.status == "unknown"
-    smallest = "and the smallest trial had 2"
-    assert check.reason == f"no p99: it requires {needed:,} reads per trial, {smallest}"
-    assert (
-        outcome("p99.9 < 5ms", row(1, samples=3)).checks[0].reason.startswith("no p99: it requires")
-    )
+    assert check.reason == "no p99: it requires 1,000 reads, and the trials had 2"
+    (check,) = outcome("p99.9 < 5ms", row(1)).checks
+    assert check.reason.startswith("no p99.9: it requires 10,000")
 
 
 @pytest.mark.parametrize(

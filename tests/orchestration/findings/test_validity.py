@@ -52,6 +52,17 @@ def test_each_request_is_checked_for_its_own_generator_lag(service_ms, because):
     assert (refused and refused.because) == because
 
 
+def test_lag_of_one_trial_invalidates_only_what_it_changes():
+    def trial(block, late_ms):
+        part = operation(*[10] * 900, *[10 + late_ms] * 100)
+        part.histograms["service"] = operation(*[10] * 1_000).histograms["response"]
+        return with_headline(row(1, block, operations={"write": part}), "write")
+
+    trials = [trial(block, late_ms) for block, late_ms in enumerate((8, 0, 0, 0, 0))]
+    assert refusal(trials, "mean") is refusal(trials, "p95") is None
+    assert refusal(trials, "p99").because == "generator"
+
+
 def test_recorded_reason_replaces_a_missing_one():
     trials = [row(1, status="invalid"), row(1, status="invalid", reason_code=Code.NO_SUCCESS)]
     assert refusal(trials, "mean").reasons == [Reason(Code.NO_SUCCESS)]

@@ -1,5 +1,7 @@
 """Builds the rows of trials."""
 
+from msgspec.structs import asdict
+
 from orchestration.runs.records import (
     OperationRow,
     Parity,
@@ -22,7 +24,12 @@ def row(k, block=0, **changes):
         "response_ms": TrialLatency(10, 11, 30, 40 + block, 80),
         "parity": Parity("match"),
     }
-    return TrialRow(**values | changes)
+    values |= changes
+    if "operations" not in values:
+        latencies = simulated.requests_with(asdict(values["response_ms"]), values["samples"])
+        if latencies:
+            values["operations"] = {values.get("operation", "write"): operation(*latencies)}
+    return TrialRow(**values)
 
 
 def operation(*values_ms):

@@ -16,7 +16,7 @@ from orchestration.analysis import stats
 from orchestration.load.contract.histogram import LatencyCounts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
     from pathlib import Path
 
 
@@ -40,6 +40,29 @@ def histogram_of(values_ms: Iterable[float]) -> LatencyCounts:
     for value in map(float, values_ms):  # rounding a number of NumPy is slow
         histogram.add(max(1, round(value * 1e6)))
     return histogram
+
+
+def requests_with(latency: Mapping[str, float | None], requests: int) -> list[float]:
+    """Return latencies that have these percentiles, and lie evenly between them."""
+    levels = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
+    known = {level: latency[name] for name, level in levels.items() if latency.get(name)}
+    if not known or not requests:
+        return []
+    ranks = [int(requests * level / 100 + 0.5) for level in known]
+    values = [*known.values()]
+    return [*np.interp(np.arange(1, requests + 1), [0, *ranks], [0.9 * values[0], *values])]
+
+
+def with_histograms(row: dict[str, Any]) -> dict[str, Any]:
+    """Return a row whose histograms agree with its given latencies."""
+    name = row.get("operation", "write")
+    if not (part := row["operations"].get(name)):
+        return row
+    histograms = dict(part["histograms"])
+    for quantity in ("response", "service"):
+        if latencies := requests_with(row[f"{quantity}_ms"], part["ok"]):
+            histograms[quantity] = histogram_of(latencies).encode()
+    return row | {"operations": row["operations"] | {name: part | {"histograms": histograms}}}
 
 
 @functools.cache  # most tests take the same few trials, and each takes 10 ms
@@ -126,7 +149,8 @@ def trial(
     }
     if "response_ms" in changes:
         row["service_ms"] = dict(changes["response_ms"])
-    return row | changes
+    is_given = changes.keys() & {"response_ms", "service_ms"} and "operations" not in changes
+    return with_histograms(row | changes) if is_given else row | changes
 
 
 def sweep(ks: Iterable[int] = range(6), trials: int = 3, **options: Any) -> list[dict[str, Any]]:

@@ -165,17 +165,17 @@ def test_lower_rates_have_the_documented_durations_and_name_their_cost():
         for rate in rates_of(scenario, planned_pilot(request, scenario))
     ]
     loads = [(pilot.rate_per_s, at_rate(scenario, pilot).duration_s) for pilot in pilots]
-    assert loads == [(260, 4), (130, 8), (60, 4), (25, 9), (10, 10)]
-    sentence = describe_choice(at_rate(scenario, pilots[2]), pilots[2])
+    assert loads == [(260, 4), (130, 4), (60, 4), (25, 9), (10, 5)]
+    sentence = describe_choice(at_rate(scenario, pilots[4]), pilots[4])
     assert "too short for p99" in sentence
     rate, duration = re.search(r"--rate (\d+) --duration (\d+)s", sentence).groups()
-    assert int(rate) * int(duration) > 1_000
+    assert int(rate) * int(duration) * scenario.trials > 1_000
 
 
 def test_no_rate_is_too_low_for_a_median():
     request = sweep_request(workload="ycsb-b")  # 5% of its requests are writes
     scenario = to_scenario(request, fresh_seed=1)
-    assert rates_of(scenario, planned_pilot(request, scenario)) == [260, 130]
+    assert rates_of(scenario, planned_pilot(request, scenario)) == [260, 130, 60, 25]
 
 
 LAGGING = {"response_ms": TrialLatency(p50=1.0), "service_ms": TrialLatency(p50=0.6)}

@@ -3,6 +3,7 @@
 import io
 from dataclasses import replace
 
+import msgspec
 import pytest
 from msgspec import structs
 from rich.console import Console
@@ -11,7 +12,13 @@ from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.interface.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
-from orchestration.runner.progress import LiveProgress, Progress, announcement, make_progress
+from orchestration.runner.progress import (
+    LiveProgress,
+    Progress,
+    announcement,
+    describe_trial,
+    make_progress,
+)
 from orchestration.runs.records import TrialLatency, TrialRow
 from orchestration.system.terminal import _TolerantStream
 
@@ -21,7 +28,8 @@ ROW = TrialRow(
     k=3,
     block=0,
     followers=5,
-    response_ms=TrialLatency(p50=50.0, p99=99.0),
+    samples=1_000,
+    response_ms=TrialLatency(p50=50.0, p99=99.0, max=1_200.0),
     achieved_rate=99.75,
     errors={"outcome_unknown": 1},
 )
@@ -186,3 +194,8 @@ def test_the_bar_shows_the_time_remaining():
     with progress.running(4, 600.0, at_most=True):
         out.print(progress._render())
     assert "0/4 up to 10 min left" in text.getvalue()
+
+
+def test_line_of_a_trial_names_a_stall_and_no_percentile_of_too_few_requests():
+    line = describe_trial(CELL, msgspec.structs.replace(ROW, samples=240, stall_ms=1_100.0))
+    assert "p50 50.0 ms  max 1,200 ms  stalled for 1.10 s" in line

@@ -187,14 +187,8 @@ def test_responses_read_late_count_as_generator_lag():
     """Where the system does not say when an answer came, both latencies are too long."""
     read_late = TrialLatency(15, 15, 25, 30)
     assert audit(replace(GOOD, receive_delay_ms=read_late))[0] == "generator-bound"
-    assert generator_share([replace(GOOD, receive_delay_ms=read_late)], "p50") == 16 / 51
-
-
-def test_generators_share_is_that_of_the_mean_which_is_reported():
-    """One lagging trial among many does not invalidate a mean that it barely changes."""
-    trials = [replace(GOOD, **late(share, 0, 0, 0)) for share in (0.5, 0.0, 0.0, 0.0, 0.0)]
-    assert generator_share(trials, "mean") == pytest.approx(0.1)
-    assert generator_share([replace(GOOD, service_ms=TrialLatency())], "mean") == 0.0
+    assert generator_share(replace(GOOD, receive_delay_ms=read_late), "p50") == 16 / 51
+    assert generator_share(replace(GOOD, service_ms=TrialLatency()), "mean") == 0.0
 
 
 @pytest.mark.parametrize(

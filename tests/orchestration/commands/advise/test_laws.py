@@ -191,7 +191,7 @@ def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
 @given(own_drills)
 def test_downtime_has_an_upper_bound_only_after_finished_failovers(stories):
     for option in advice_on(stories).options:
-        figure = option.figure("downtime")
+        figure = option.evidence("downtime")
         at_k = [outage for story in stories for outage in story.counted if outage.k == option.k]
         if figure is None:
             assert not at_k

@@ -92,7 +92,7 @@ def test_no_run_is_suggested_for_a_k_that_is_ruled_out():
     tested = losses(3)
     tested = msgspec.structs.replace(tested, outcomes=tested.outcomes[:1])
     slowest = advise([measured()], [], Conditions(**KNOWN)).options[-2:]
-    limit_ms = sum(option.figure("mean").interval.most for option in slowest) / 2
+    limit_ms = sum(option.evidence("mean").interval.most for option in slowest) / 2
     requirements = parse(f"mean<{limit_ms:.1f}ms and outage<60s", "--require")
     advice = advise([measured()], [tested], Conditions(**KNOWN | {"requirements": requirements}))
     assert [option.answer for option in advice.options[1:]] == ["unknown", "unknown", "missed"]

@@ -168,7 +168,9 @@ def test_found_rate_with_a_disturbed_trial_marks_its_latency_and_stores_none(fol
     assert (result.found, result.confirmed) == ("sustained", (2, 3))
     assert result.point is not None
     assert (result.point.status, result.point.response_ms.p99) == ("generator-bound", None)
-    assert [row[4] for row in document_of(folder).details[0].rows if row[1] == "878"] == ["40.8*"]
+    assert [row[4] for row in document_of(folder).details[0].rows if row[1] == "878"] == [
+        "3,001.0*"
+    ]
 
 
 def test_trials_that_led_to_the_found_rate_are_not_in_its_latencies(folder):
@@ -189,8 +191,7 @@ def test_trials_that_led_to_the_found_rate_are_not_in_its_latencies(folder):
     assert summary.trials_done == result.trials > sum(point.trials for point in result.points)
 
 
-def test_latencies_are_medians_so_that_they_agree_with_most_trials(folder):
-    """One bad trial of four would lift the mean of p99 over the objective that most have met."""
+def test_rate_that_most_trials_met_but_not_all_their_requests_is_said_to_miss(folder):
 
     def disturbed(rate, n):
         votes.append(rate)
@@ -198,16 +199,16 @@ def test_latencies_are_medians_so_that_they_agree_with_most_trials(folder):
         return queue(1 if is_second_vote else 1_000)(rate, n)
 
     votes: list[float] = []
-    result = summary_of(folder, {3: disturbed}, goal([3])).results[0]
+    summary = summary_of(folder, {3: disturbed}, goal([3]))
+    (result,) = summary.results
     assert (result.found, result.confirmed) == ("sustained", (2, 3))
-    assert result.point is not None
-    quoted = result.point.response_ms
-    assert 35 < (quoted.p99 or 0) < 50
-    assert quoted.max == pytest.approx(1.5 * (quoted.p99 or 0))
+    assert result.point.response_ms.p99 > 1_000
+    assert "in 2 of 3 trials, but p99 over all trials" in summary.headline
+    assert document_of(folder).judgements[0].tone == "doubtful"
+    assert 0 < result.safe_rate(goal().threshold) < result.rate
 
 
-def test_rate_that_met_it_until_it_was_confirmed_shows_no_latency(folder):
-    """Two of its four trials met the objective: their median does not say why it was missed."""
+def test_rate_that_met_it_until_it_was_confirmed_shows_the_latency_of_all_trials(folder):
 
     def fading(rate, n):
         tried.append(rate)
@@ -218,7 +219,7 @@ def test_rate_that_met_it_until_it_was_confirmed_shows_no_latency(folder):
     result = summary_of(folder, {3: fading}, goal([3])).results[0]
     assert 900 < (result.next_rate or 0) < 930
     assert tried.count(result.next_rate or 0) == 4
-    assert (result.found, result.next_because) == ("sustained", "most trials missed the SLO")
+    assert (result.found, result.next_because) == ("sustained", "p99 57.1 ms")
 
 
 def test_missed_rate_with_a_disturbed_trial_is_not_laid_to_the_generator(folder):

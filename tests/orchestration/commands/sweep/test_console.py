@@ -61,9 +61,17 @@ def test_a_risk_of_data_loss_is_printed(make_run):
     assert [*map(str, document(run, summarise(run)).warnings[1:])] == [durability, zone]
 
 
-def test_a_stall_that_waiting_clients_would_miss_is_pointed_out(make_run):
-    rows = simulated.sweep([3], uncorrected_ms={"p99": 20.0}, uncorrected_samples=1_000)
-    assert "stalled at k=3" in shown(make_run(rows))
+def test_a_stall_is_named_with_its_length(make_run):
+    rows = simulated.sweep([0, 3])
+    rows[-1] = rows[-1] | {"stall_ms": 1_020.0}
+    text = shown(make_run(rows))
+    assert "Responses stalled at k=3, for up to 1.02 s, in 1 of 3 trials." in text
+    assert text.count("30 s at each k") == 1
+
+
+def test_a_stall_in_a_run_that_recorded_none_is_inferred(make_run):
+    uncorrected = {"uncorrected_ms": {"p99": 20.0}, "uncorrected_samples": 1_000}
+    assert "stalled at k=3" in shown(make_run([simulated.trial(3, **uncorrected)]))
 
 
 @pytest.mark.parametrize(

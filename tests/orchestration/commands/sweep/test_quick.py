@@ -57,7 +57,7 @@ def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
     report = document(stored, summarise(stored))
     assert "--quick" in str(report.warnings)
     assert "derived from 2 trials at k=0" in report.sentence
-    assert [row[-1] for row in report.table.rows] == ["measured", "derived"]
+    assert [row[1].startswith("~") for row in report.table.rows] == [False, True]
     assert "after each of 2 trials" in report.check.text
 
 

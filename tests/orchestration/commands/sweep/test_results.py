@@ -19,8 +19,8 @@ from orchestration.runs.records import (
     Manifest,
     Run,
     TrialLatency,
-    TrialRow,
 )
+from tests.orchestration.findings import trial_rows
 from tests.orchestration.report import simulated
 
 
@@ -38,7 +38,7 @@ def row(k, block, value, **changes):
         "machine": MachineUse(leader_wait=0.0, followers_wait=0.0),
         "parity": Parity("match"),
     }
-    return TrialRow(**plain | changes)
+    return trial_rows.row(**plain | {"rate": None, "achieved_rate": None} | changes)
 
 
 def summary_of(*rows, **manifest):
@@ -139,16 +139,16 @@ def test_reported_results_say_if_the_machine_was_not_audited(changes, is_noted):
     ],
 )
 def test_percentile_needs_samples_beyond_it(writes, missing):
-    """p99 takes 1,000 writes in the smallest trial, p95 takes 200; a note says what is missing."""
-    cell = summary_of(row(2, 0, 9), row(2, 1, 9, samples=writes)).configurations[0]
+    """p99 takes 1,000 writes in all trials together, p95 takes 200; a note says what is missing."""
+    cell = summary_of(row(2, 0, 9, samples=10), row(2, 1, 9, samples=writes - 10)).configurations[0]
     assert {name for name in STATISTICS if getattr(cell.response_ms, name) is None} == missing
     assert {note.partition(" is not reported because ")[0] for note in cell.notes} == missing
 
 
-def test_trial_without_acknowledged_writes_quotes_nothing():
+def test_trials_without_acknowledged_writes_quote_nothing():
     """With a dead store the status stays ok, the errors are reported, and there is no latency."""
     dead = row(5, 0, 0, samples=0, response_ms=TrialLatency(), errors={"outcome_unknown": 7})
-    summary = summary_of(dead, row(5, 1, 9, errors={"outcome_unknown": 2, "timeout": 1}))
+    summary = summary_of(dead, row(5, 1, 9, samples=0, errors={"outcome_unknown": 2, "timeout": 1}))
     cell = summary.configurations[0]
     assert cell.status == "ok"
     assert cell.response_ms.mean is None

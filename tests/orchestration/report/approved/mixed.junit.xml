@@ -18,7 +18,7 @@
       <failure type="parity" message="(text)">(text)</failure>
     </testcase>
     <testcase classname="quorumeter.writes.thresholds" name="p50 &lt; 0.5ms at k=1" time="0.000">
-      <failure type="breached" message="(text)">k=1: breached, 0.65 ±0.11 ms</failure>
+      <failure type="breached" message="(text)">k=1: breached, 0.65 ±0.12 ms</failure>
     </testcase>
     <system-out>(text)</system-out>
   </testsuite>

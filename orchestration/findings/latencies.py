@@ -1,0 +1,122 @@
+"""The figures of a configuration's latency, and of what it adds to that of a baseline."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from orchestration.analysis.stats import STATISTICS
+from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure, Origin
+from orchestration.findings.pooled import added, pooled
+from orchestration.findings.validity import (
+    generator_part_ms,
+    has_enough_samples,
+    is_upper_bound,
+    refusal,
+    worst_status,
+)
+from orchestration.runs.reasons import Code, Reason
+from orchestration.runs.records import TrialRow
+from orchestration.trials.audit import FOREIGN_SHARE
+
+_UNDERSTATING: Final = frozenset({Code.MANY_ERRORS, Code.UNANSWERED, Code.QUORUM_BYPASSED})
+
+
+def latency_figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
+    """Return the mean, the maximum or any percentile; None if there are too few samples."""
+    if statistic == "max":
+        return _maximum(trials)
+    is_growing = worst_status(trials) == "saturated"
+    if len({row.operation for row in trials if row.headline_ok}) != 1:
+        return None
+    latency = pooled(trials, statistic)
+    if latency is None or not (is_growing or has_enough_samples(trials, statistic)):
+        return None
+    origin = origin_of(trials)
+    if (refused := refusal(trials, statistic)) is None:
+        return Figure(latency.value, latency.estimate.interval, origin=origin)
+    marks = {_mark_of(row) for row in trials if row.status != "ok"}
+    if not marks:  # failures or the load generator's lag have distorted only this figure
+        marks = {TOO_LOW if refused.because == "failures" else TOO_HIGH}
+    mark = marks.pop() if len(marks) == 1 else UNRELIABLE
+    return Figure(latency.value, None, mark, refused.reasons, origin, is_growing)
+
+
+def why_not_measured(trials: Sequence[TrialRow], statistic: str) -> list[Reason]:
+    """Return why `latency_figure` has no figure."""
+    refused = refusal(trials, statistic)
+    return refused.reasons if refused else [Reason(Code.NO_VALUE)]
+
+
+def _maximum(trials: Sequence[TrialRow]) -> Figure | None:
+    """Whatever has distorted the highest percentile has distorted the maximum."""
+    figures = (latency_figure(trials, statistic) for statistic in reversed(STATISTICS))
+    highest, longest = next(filter(None, figures), None), pooled(trials, "max")
+    return replace(highest, value=longest.value, ci95=None) if highest and longest else None
+
+
+def origin_of(trials: Sequence[TrialRow]) -> Origin:
+    return "derived" if any(row.is_derived for row in trials) else "measured"
+
+
+def _mark_of(row: TrialRow) -> str:
+    if row.status == "saturated" or row.cause.code in _UNDERSTATING:
+        return TOO_LOW
+    return UNRELIABLE if row.status == "invalid" else TOO_HIGH
+
+
+def pairs_of(
+    trials: Sequence[TrialRow], base: Sequence[TrialRow]
+) -> list[tuple[TrialRow, TrialRow]]:
+    """Return each trial with the baseline's trial of its block; none for the baseline itself."""
+    base_by_block = {row.block: row for row in base if row.key != trials[0].key}
+    return [(row, base_by_block[row.block]) for row in trials if row.block in base_by_block]
+
+
+def added_figure(
+    trials: Sequence[TrialRow], base: Sequence[TrialRow], statistic: str
+) -> Figure | None:
+    """Return the difference from the baseline; None for the baseline, or with too few samples.
+
+    Only blocks with a trial of both configurations count. The trials of a block ran consecutively
+    with the same arrivals, so slow drift of the machine cancels out.
+    """
+    if not (pairs := pairs_of(trials, base)):
+        return None
+    new, old = latency_figure(trials, statistic), latency_figure(base, statistic)
+    after, before = (pooled(paired, statistic) for paired in zip(*pairs, strict=True))
+    if not (new and old and after and before):
+        return None
+    difference = added(after, before)
+    origin = origin_of(trials)
+    if (new.is_valid and old.is_valid) or _is_due_to_store(
+        trials, base, statistic, difference.value
+    ):
+        return Figure(difference.value, difference.interval, origin=origin)
+    distorted = old if new.is_valid else new
+    return Figure(difference.value, None, distorted.mark, distorted.reasons, origin)
+
+
+def _is_due_to_store(
+    trials: Sequence[TrialRow], base: Sequence[TrialRow], statistic: str, difference_ms: float
+) -> bool:
+    """Whether the store, not the load generator or the machine, made a statistic differ.
+
+    On a busy machine 1 ms at k=0 is invalid, but 50 ms at k=3 still cost about 49 ms more: the
+    machine added at most that 1 ms.
+    """
+    if not (is_upper_bound(trials, statistic) and is_upper_bound(base, statistic)):
+        return False
+    new_ms, old_ms = _distortion_ms(trials, statistic), _distortion_ms(base, statistic)
+    # Two measured lags cancel each other out, but an upper bound cancels nothing.
+    are_measured = worst_status([*trials, *base]) == "ok"
+    distortion_ms = new_ms - old_ms if are_measured else max(new_ms, old_ms)
+    return abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
+
+
+def _distortion_ms(trials: Sequence[TrialRow], statistic: str) -> float:
+    """An upper bound of what the generator and the machine added to a response time."""
+    if worst_status(trials) == "ok":
+        return generator_part_ms(trials, statistic)
+    latency = pooled(trials, statistic)
+    return latency.value if latency else 0.0

@@ -1,0 +1,129 @@
+"""The failed requests and the stalls of a run, which every report on that run mentions."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from orchestration.config.custom_workload import ALL_REQUESTS
+from orchestration.findings import wording
+from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.report import sections
+from orchestration.report.document import Caution
+from orchestration.report.markup import code, literal
+from orchestration.runs.records import ConfigurationKey, Run
+from orchestration.text import count, seconds
+from orchestration.trials.audit import has_many_errors
+
+MOST_NAMED: Final = 3
+NAME_CHARACTERS: Final = 60
+# Older versions recorded no stalls. They show as a p99 of this many times the uncorrected p99.
+STALL_RATIO: Final = 2.0
+
+
+def incidents(run: Run, configurations: Sequence[Configuration], name: str = "") -> list[Caution]:
+    """Return the warnings. A report on several runs passes its ``name`` for this one."""
+    warnings = [*_failures(run, configurations), *_stalls(configurations)]
+    if not name:
+        return warnings
+    return [Caution(f"{literal(name)}: {warning.cause}") for warning in warnings]
+
+
+def failure_in_words(configuration: Configuration, noun: str) -> str:
+    """Return "12 of 400 `POST /pay` requests failed" for the worst request; "" if none failed."""
+    failing = {name: counts for name, counts in _counts(configuration).items() if counts.failed}
+    if not failing:
+        return ""
+    name = max(failing, key=lambda name: failing[name].failed / sum(failing[name]))
+    if name:
+        noun = f"{code(sections.shortened(name, NAME_CHARACTERS))} {noun}"
+    elif configuration.operation != ALL_REQUESTS:
+        noun = configuration.operation.replace("_", "-")
+    return f"{failing[name].failed:,} of {count(sum(failing[name]), noun)} failed"
+
+
+def often_failing(configuration: Configuration) -> set[str]:
+    """Return the requests of which significantly over 1% failed; "" is the main operation."""
+    return {name for name, counts in _counts(configuration).items() if has_many_errors(*counts)}
+
+
+class _Counts(NamedTuple):
+    failed: int
+    succeeded: int
+
+
+def _counts(configuration: Configuration) -> dict[str, _Counts]:
+    counts = {
+        name: _Counts(sum(operation.errors.values()), operation.ok)
+        for name, operation in configuration.operations.items()
+    }
+    failed = sum(configuration.errors.values())
+    if configuration.operation != ALL_REQUESTS:
+        failed = max(failed - sum(others.failed for others in counts.values()), 0)
+    return counts | {"": _Counts(failed, configuration.headline_ok)}
+
+
+def _failures(run: Run, configurations: Sequence[Configuration]) -> Iterator[Caution]:
+    failing = [configuration for configuration in configurations if configuration.errors]
+    if not failing:
+        return
+    errors = _errors_by_name(failing)
+    if run.manifest.custom and errors:
+        names = sorted(errors, key=lambda name: -errors[name].total())
+        clauses = [_describe(name, errors[name], configurations) for name in names[:MOST_NAMED]]
+        if others := names[MOST_NAMED:]:
+            clauses.append(f"the report has the failures of {count(len(others), 'other name')}")
+        cause = f"{'; '.join(clauses)}. Latencies exclude failures."
+    else:
+        counts = [
+            f"{sections.errors(configuration)} at {label}"
+            for label, configuration in wording.labeled(configurations)
+            if configuration.errors
+        ]
+        cause = f"Latencies exclude these errors: {'; '.join(counts)}."
+    # Locust counts every status from 400 as a failure, even the 404 for a key that is not set yet.
+    is_refused = any(error.startswith("http_4") for each in failing for error in each.errors)
+    if is_refused and run.manifest.custom:
+        yield Caution(cause, "If such a status is expected, accept it with `catch_response=True`.")
+    else:
+        yield Caution(cause)
+
+
+def _errors_by_name(configurations: Sequence[Configuration]) -> dict[str, Counter[str]]:
+    errors: dict[str, Counter[str]] = {}
+    for configuration in configurations:
+        for name, operation in configuration.operations.items():
+            if operation.errors:
+                errors.setdefault(name, Counter()).update(operation.errors)
+    return errors
+
+
+def _describe(name: str, errors: Counter[str], configurations: Sequence[Configuration]) -> str:
+    """Return a clause such as: "GET /cart" failed at k=0, 1 (12 http_404)."""
+    keys = [
+        configuration.key
+        for configuration in configurations
+        if name in configuration.operations and configuration.operations[name].errors
+    ]
+    request = literal(sections.shortened(name, NAME_CHARACTERS))
+    return f'"{request}" failed at {_where(keys, configurations)} ({sections.counted(errors)})'
+
+
+def _stalls(configurations: Sequence[Configuration]) -> Iterator[Caution]:
+    stalled = [each for each in configurations if each.stalls_ms or _seems_stalled(each)]
+    if not stalled:
+        return
+    cause = f"Responses stalled at {_where([each.key for each in stalled], configurations)}"
+    if stalls_ms := [stall_ms for each in stalled for stall_ms in each.stalls_ms]:
+        trials = count(sum(each.trials for each in stalled), "trial")
+        cause += f", for up to {seconds(max(stalls_ms) / 1_000)}, in {len(stalls_ms)} of {trials}"
+    yield Caution(f"{cause}.", "The latencies include that. See the chart of latency over time.")
+
+
+def _seems_stalled(configuration: Configuration) -> bool:
+    corrected = valid_among(configuration.shown_ms).get("p99")
+    uncorrected_ms = configuration.uncorrected_ms.p99
+    return bool(corrected and uncorrected_ms and corrected.value > STALL_RATIO * uncorrected_ms)
+
+
+def _where(keys: Sequence[ConfigurationKey], configurations: Sequence[Configuration]) -> str:
+    return wording.listed(keys, among=[configuration.key for configuration in configurations])
