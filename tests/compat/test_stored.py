@@ -21,10 +21,12 @@ from typing import Any
 import psutil
 import pytest
 
+from orchestration.analysis.stats import describe_ms, merge_histograms
 from orchestration.cli.main import run
 from orchestration.commands.chaos import command as chaos
 from orchestration.engines.kv.client import NodeClient
 from orchestration.errors import ClusterError
+from orchestration.runs.records import read_run, response_histogram
 from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
@@ -160,6 +162,16 @@ def test_a_kept_cluster_that_is_gone_is_forgotten(stored, tmp_path, monkeypatch,
 # --- runs -----------------------------------------------------------------------------------------
 
 
+def assert_keeps_latency(old, new, folder):
+    """Released versions averaged the trials' percentiles, which are now those of all requests."""
+    rows = [row for row in read_run(folder).rows if row.k == old["k"]]
+    merged = describe_ms(merge_histograms(response_histogram(r.operations["write"]) for r in rows))
+    for name in merged:
+        if (value := old["response_ms"][name]) is not None:
+            expected = value if name in {"mean", "max"} else merged[name]
+            assert new["response_ms"][name] == pytest.approx(expected), name
+
+
 def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     """Each figure of the main k, and the result of its threshold."""
     folder = run_in(stored / "finished")
@@ -168,8 +180,7 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     reported = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
     assert [threshold["status"] for threshold in reported["thresholds"]] == [status]
     old, new = before["cells"][-1], reported["cells"][-1]
-    for name, value in old["response_ms"].items():
-        assert name == "ci95" or new["response_ms"][name] == pytest.approx(value)
+    assert_keeps_latency(old, new, folder)
     for name in ("writes", "difference_ms", "over_memory_ms"):
         assert name in new, "a program of the first version reads it"
     is_first = before["schema"] == 1
@@ -194,12 +205,18 @@ def test_a_report_keeps_what_was_measured_on_postgres(name, tmp_path, capsys):
     run(["report", str(folder), "--json"])
     after = json.loads(capsys.readouterr().out)
     assert before.keys() <= after.keys()
-    rows, measured = "cells", ("k", "samples", "response_ms", "cost_ms", "parity")
+    rows, measured = "cells", ("k", "samples", "parity")
     if name == "chaos":
         rows, measured = "goods", ("k", "faults", "losing", "acknowledged", "lost", "history")
     for old, new in zip(before[rows], after[rows], strict=True):
         assert old.keys() <= new.keys()
         assert [new[field] for field in measured] == [old[field] for field in measured]
+        if name != "chaos":
+            assert_keeps_latency(old, new, folder)
+            old_cost, new_cost = (
+                cell["cost_ms"] and cell["cost_ms"]["mean"] for cell in (old, new)
+            )
+            assert new_cost == pytest.approx(old_cost)
 
 
 def test_old_chaos_run_gets_the_forced_promotions_and_blocked_writes_that_it_missed(

@@ -258,14 +258,14 @@ def test_advice_passes_on_that_nothing_helps():
 
 @pytest.fixture
 def valkey_sweep(tmp_path):
-    rows = simulated.sweep([1], n=2, writes=500)
+    rows = simulated.sweep([1], n=2, writes=200)
     return simulated.write_run(
         tmp_path / "writes" / "20250601T120000Z", rows, engine="valkey", followers=2
     )
 
 
 def test_advice_says_how_long_a_percentile_takes(valkey_sweep):
-    assert why_open(read_run(valkey_sweep), "p99<1s").endswith("--duration 22`")
+    assert why_open(read_run(valkey_sweep), "p99<1s").endswith("--duration 19`")
 
 
 def test_advice_passes_on_the_remedy_of_chaos(valkey_sweep):

@@ -54,8 +54,11 @@ def test_trials_that_are_too_short_get_a_warning(text, changes, words):
             ["At k=1-5, trials will end before clients", "longer --duration"],
         ),
         ({"links": same_links(1, (4_000.0, 4_000.0)), "users": 3, "duration_s": 4.0}, []),
-        ({"rate_per_s": 0.04, "duration_s": 3.0}, ["report no latency", "--duration 5s or more"]),
-        ({"rate_per_s": 0.04, "duration_s": 5.0}, []),
+        (
+            {"rate_per_s": 0.2, "duration_s": 3.0, "trials": 1},
+            ["report no latency", "--duration 5s or more"],
+        ),
+        ({"rate_per_s": 0.2, "duration_s": 3.0}, []),
         ({"rate_per_s": 0.2, "workload": "mixed", "read_share": 0.9}, ["1 acknowledged write at"]),
         ({"thresholds": ("p99 < 90ms",)}, ["At k=4-5, the threshold p99 < 90ms is unlikely"]),
         ({"thresholds": ("mean < 60ms at k=0-4",)}, ["At k=4, the threshold mean < 60ms at k=0-4"]),

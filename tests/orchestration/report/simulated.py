@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from orchestration.analysis import stats
-from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -63,6 +63,26 @@ def with_histograms(row: dict[str, Any]) -> dict[str, Any]:
         if latencies := requests_with(row[f"{quantity}_ms"], part["ok"]):
             histograms[quantity] = histogram_of(latencies).encode()
     return row | {"operations": row["operations"] | {name: part | {"histograms": histograms}}}
+
+
+def scaled_histogram(encoded: str, factor: float) -> str:
+    counts = decode_histogram(encoded).items()
+    return histogram_of(factor * ns / 1e6 for ns, times in counts for _ in range(times)).encode()
+
+
+def scaled(row: dict[str, Any], factor: float) -> dict[str, Any]:
+    """Return the trial of a store that is slower by a factor."""
+    latencies = {
+        part: {name: factor * value for name, value in row[part].items()}
+        for part in ("response_ms", "service_ms")
+    }
+    operations = {
+        name: part
+        | {"histograms": {key: scaled_histogram(text, factor) for key, text in histograms.items()}}
+        for name, part in row["operations"].items()
+        if (histograms := part["histograms"])
+    }
+    return row | latencies | {"operations": operations}
 
 
 @functools.cache  # most tests take the same few trials, and each takes 10 ms

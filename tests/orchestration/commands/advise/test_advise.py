@@ -55,6 +55,7 @@ from tests.orchestration.commands.advise.local_runs import (
 )
 from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
+from tests.orchestration.report import simulated
 from tests.orchestration.report.simulated import sweep, write_run
 from tests.orchestration.report.simulated_search import goal, limited, queue, rows
 from tests.orchestration.report.simulated_search import write_run as write_search
@@ -546,7 +547,7 @@ def test_memo_says_which_settings_the_failovers_did_not_have():
 
 def test_memo_marks_a_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
-    trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
+    trials[-1] = simulated.scaled(trials[-1], 10)
     advised = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
     assert tables(advised)[2].rows[1][1].endswith("?")
     assert "chaos --resume" in memo_of(advised)["Not tested"]
@@ -710,12 +711,12 @@ def test_blocked_writes_are_not_reported_as_a_downtime():
     assert required.options[1].why == ["outage<60s: writes did not resume without an operator"]
 
 
-def test_added_p99_is_marked_without_a_valid_p99_of_the_baseline():
+def test_added_p99_is_marked_if_the_sweep_marks_it():
     example = read_run(Path(__file__).parents[4] / "reports" / "example")
     for index, row in enumerate(example.rows):
-        if row.k == 0:  # half of its p99 is lag in the load generator
-            service_ms = structs.replace(row.service_ms, p99=row.response_ms.p99 / 2)
-            example.rows[index] = structs.replace(row, service_ms=service_ms)
+        if row.k == 1:  # half of its p99 is lag in the load generator
+            late_ms = structs.replace(row.receive_delay_ms, p99=row.response_ms.p99 / 2)
+            example.rows[index] = structs.replace(row, receive_delay_ms=late_ms)
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
     assert tables(advised)[2].rows[1][1].endswith("*")
 

@@ -65,19 +65,11 @@ class Sweeps:
         late = {"stamp": "generator-bound", "reason": "late"}
         rows = [row | (late if row["k"] == self.bad_k else {}) for row in rows]
         if index == 1:
-            rows = [
-                row | {part: doubled(row[part]) for part in ("response_ms", "service_ms")}
-                for row in rows
-            ]
+            rows = [simulated.scaled(row, 2) for row in rows]
         name, settings = f"writes/{index}", scenario.as_dict()
         simulated.write_run(folder, rows, run=name, status=status, scenario=settings)
         code = self.codes[min(index, len(self.codes) - 1)]
         return code if status == "complete" else 130
-
-
-def doubled(figures):
-    """Twice as slow."""
-    return {name: 2 * value for name, value in figures.items()}
 
 
 @pytest.fixture
@@ -97,7 +89,7 @@ def test_floor_is_how_much_the_runs_scatter(sweeps, tmp_path, capsys):
     scatter = math.log(2) / math.sqrt(3)
     for deviation in floor.deviation.values():
         assert deviation.pop("achieved_rate") == pytest.approx(0)
-        assert deviation == dict.fromkeys(STATISTICS, pytest.approx(scatter))
+        assert deviation == dict.fromkeys(STATISTICS, pytest.approx(scatter, rel=0.01))
     assert floor.runs == ["writes/0", "writes/1", "writes/2"]
     assert (floor.seed, floor.machine) == (7, machine())
     assert floor.conditions["duration_s"] == sweeps.scenarios[0].duration_s == 1.0

@@ -147,12 +147,12 @@ def test_gate_passes_on_what_is_unclear(tmp_path, capsys):
 
 
 def test_change_within_the_margin_passes_a_gate(base, slower, tmp_path):
-    """Two thirds slower is no change to somebody who says that 80% do not matter."""
+    """Two thirds slower is no change to somebody who says that 90% do not matter."""
     calm = store_floor(tmp_path / "calm.json", deviation={"3": dict.fromkeys(FIGURES, 0.001)})
     gate = ["compare", str(base), str(slower), "--fail-on-regression", "--noise", str(calm)]
     assert run(gate) == 99
     assert run([*gate, "--margin", "50%"]) == 99
-    assert run([*gate, "--margin", "80%"]) == run([*gate, "--margin", "80"]) == 0
+    assert run([*gate, "--margin", "90%"]) == run([*gate, "--margin", "90"]) == 0
 
 
 @pytest.mark.parametrize("margin", ["300%", "0", "x", "-5%"])
@@ -199,10 +199,10 @@ def test_saturation_run_is_refused(base, tmp_path, capsys):
 
 
 def test_calibration_in_the_root_is_found_and_named(base, slower, capsys):
-    """It hides the change; settings that differ from those of the runs are reported."""
+    """It leaves the change unconfirmed. Settings that differ from the runs' are reported."""
     path = store_floor(base.parents[1] / "noise_floor.json")
-    assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 0
-    (note,) = json.loads(capsys.readouterr().out)["notes"]
+    assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 2
+    note, _ = json.loads(capsys.readouterr().out)["notes"]
     assert all(part in note for part in (str(path), "10 runs", "2025-06-01", "workload: mixed"))
 
 
@@ -211,7 +211,7 @@ def test_calibration_that_is_named_wins_over_the_one_in_the_root(base, slower, t
     store_floor(base.parents[1] / "noise_floor.json")
     calm = store_floor(tmp_path / "calm.json", deviation={"3": {"mean": 0.0001}})
     gate = ["compare", str(base), str(slower), "--fail-on-regression"]
-    assert run(gate) == 0
+    assert run(gate) == 2
     assert run([*gate, "--noise", str(calm)]) == 99
 
 

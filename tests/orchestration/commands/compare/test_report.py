@@ -63,7 +63,7 @@ def test_doubtful_latency_is_shown_but_not_compared(compare_rows, stamp):
     comparison, new = compare_rows(simulated.sweep([0]), rows)
     report = document(comparison, new, new)
     ((_, _, value, change, verdict),) = report.table.rows
-    assert re.fullmatch(rf"\d\d\.\d ms{re.escape(report.warnings[0].mark)}", value)
+    assert re.fullmatch(rf"\d\d\.\d{re.escape(report.warnings[0].mark)} ms", value)
     assert report.warnings[0].mark
     assert (change, verdict) == ("\N{EN DASH}", "unknown")
     assert comparison.configurations[0].figures["mean"].new is None

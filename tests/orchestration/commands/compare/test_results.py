@@ -9,8 +9,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestration.analysis.changes import Calibrated, change
-from orchestration.analysis.stats import STATISTICS
+from orchestration.analysis.changes import Calibrated
+from orchestration.analysis.stats import STATISTICS, describe_ms, merge_histograms
+from orchestration.commands.compare.command import exit_code
 from orchestration.commands.compare.metrics import (
     FIGURES,
     SHAPES,
@@ -27,7 +28,7 @@ from orchestration.commands.compare.results import (
 )
 from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
-from orchestration.runs.records import UnreadableRunError, read_run
+from orchestration.runs.records import UnreadableRunError, read_run, response_histogram
 from tests.orchestration.report import simulated, simulated_custom
 
 
@@ -49,14 +50,7 @@ def changed(rows, k, **changes):
 
 def scaled(rows, factor):
     """Return the rows of a store that is slower by a factor."""
-    return [
-        row
-        | {
-            part: {name: factor * value for name, value in row[part].items()}
-            for part in ("response_ms", "service_ms")
-        }
-        for row in rows
-    ]
+    return [simulated.scaled(row, factor) for row in rows]
 
 
 def verdicts(comparison, k):
@@ -101,15 +95,42 @@ def test_rate_that_falls_is_lower_and_a_regression(make):
 
 
 def test_change_can_be_checked_by_hand(make):
-    """Base and new are the geometric means over trials that it is the ratio of."""
+    """Base and new are the percentiles of all requests, and the change is their ratio."""
     base, new = make("base", simulated.sweep([1])), make("new", simulated.sweep([1], seed=2))
-    old, later = ([row.response_ms.p95 or 0 for row in run.rows] for run in (base, new))
+    histograms = [[response_histogram(r.operations["write"]) for r in x.rows] for x in (base, new)]
+    old, later = (describe_ms(merge_histograms(parts))["p95"] for parts in histograms)
     p95 = compare(base, new).configurations[0].figures["p95"]
-    means = [math.prod(values) ** (1 / 3) for values in (old, later)]
-    assert (p95.base, p95.new) == pytest.approx(means)
-    expected = change(old, later)
-    assert p95.change_percent == (expected.low, expected.estimate, expected.high)
-    assert expected.estimate == pytest.approx(100 * (means[1] / means[0] - 1))
+    assert (p95.base, p95.new) == pytest.approx((old, later))
+    assert p95.estimate == pytest.approx(100 * (later / old - 1))
+
+
+def noisy(make, name, factors):
+    rows = simulated.sweep([1], len(factors), delay_ms=(50.0, 60.0))
+    return make(name, map(simulated.scaled, rows, factors))
+
+
+@pytest.mark.parametrize(
+    ("old", "later", "margin", "code"),
+    [
+        ([1, 1, 1, 1, 1], [1, 1, 1, 1, 9], None, 2),  # NEW's own noise
+        ([0.7, 1.3], [1.0, 1.9], None, 2),
+        ([0.7, 1.3], [1.0, 1.9], 60.0, 0),
+        ([0.8, 1.0, 1.2], [0.9, 1.1, 1.3], None, 0),
+        ([1, 1, 1, 1, 9], [1, 1, 1, 1, 1], None, 0),
+    ],
+)
+def test_large_increase_never_passes_however_noisy_the_runs_are(make, old, later, margin, code):
+    comparison = compare(noisy(make, "base", old), noisy(make, "new", later), margin_percent=margin)
+    assert exit_code(comparison) == code
+    assert comparison.sentence.startswith("NEW may be worse: the mean latency at k=1") == bool(code)
+
+
+def test_large_fall_of_a_noisy_throughput_does_not_pass(make):
+    rows = simulated.sweep([1], 2)
+    slower = [row | {"achieved_rate": rate} for row, rate in zip(rows, (30.0, 90.0), strict=True)]
+    comparison = compare(make("base", rows), make("new", slower))
+    assert exit_code(comparison) == 2
+    assert "throughput at k=1 fell" in comparison.sentence
 
 
 @pytest.mark.parametrize("trials", [3, 12])
@@ -120,7 +141,10 @@ def test_without_calibration_a_floor_is_assumed_and_that_is_said(make, trials):
     comparison = compare(base, new)
     assert {figure.floor_source for figure in comparison.metrics} == {"assumed"}
     assert all((figure.floor_percent or 0) > 9.99 for figure in comparison.metrics)
-    assert sum("10%" in note for note in comparison.notes) == 1
+    smallest = comparison.configurations[0].figures["mean"].floor_percent
+    (note,) = comparison.notes
+    assert f"could confirm is {smallest:.1f}%" in note
+    assert "quorumeter calibrate" in note
 
 
 def floor(**deviation):
@@ -208,7 +232,7 @@ def test_noise_floor_of_another_schema_is_refused(tmp_path, schema):
             "NEW has the status invalid (a trial was rejected without a recorded reason)",
         ),
         (
-            {"response_ms": {}, "achieved_rate": None},
+            {"response_ms": {}, "achieved_rate": None, "operations": {"write": {"ok": 1_000}}},
             "NEW has no valid mean (one trial did not record it)",
         ),
     ],
@@ -231,7 +255,7 @@ def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
     new = make("new", simulated.sweep([1], writes=40, seed=2))
     figure = compare(base, new).configurations[0].figures["p99"]
     assert figure.verdict == "unknown"
-    assert re.fullmatch(r"BASE, like NEW, has no valid p99 \(.*1,000 .* 40\b.*\)", figure.reason)
+    assert re.fullmatch(r"BASE, like NEW, has no valid p99 \(.*1,000 .* 120\b.*\)", figure.reason)
     assert not compare(base, new).has_uncompared_metrics
 
 
@@ -402,7 +426,7 @@ def test_longer_tail_at_the_same_median_is_a_regression(make):
 
 @pytest.mark.parametrize(
     ("trials", "writes", "shapes"),
-    [(3, 1_000, set()), (4, 999, {SPREAD}), (4, 99, set()), (4, 1_000, {SPREAD, TAIL})],
+    [(3, 1_000, set()), (4, 249, {SPREAD}), (4, 24, set()), (4, 250, {SPREAD, TAIL})],
 )
 def test_shape_takes_four_trials_and_ten_samples_beyond_its_percentiles(
     make, trials, writes, shapes
@@ -413,7 +437,7 @@ def test_shape_takes_four_trials_and_ten_samples_beyond_its_percentiles(
     for base, new in ((few, many), (many, few)):
         comparison = compare(base, new)
         assert comparison.configurations[0].figures.keys() & {SPREAD, TAIL} == shapes
-        assert writes < 1_000 or not comparison.has_uncompared_metrics
+        assert writes < 250 or not comparison.has_uncompared_metrics
 
 
 def test_run_without_histograms_has_no_spread(make):
@@ -422,7 +446,7 @@ def test_run_without_histograms_has_no_spread(make):
     figure = compare(make("base", rows), make("new", rows)).configurations[0].figures[SPREAD]
     assert (figure.verdict, figure.base) == ("unknown", None)
     assert figure.reason.startswith(
-        "BASE, like NEW, has no valid spread (one trial did not record it)"
+        "BASE, like NEW, has no valid p50 (one trial did not record it)"
     )
 
 

@@ -5,6 +5,7 @@ import re
 from dataclasses import replace
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace as changed
 
@@ -21,6 +22,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.interface import registry
 from orchestration.errors import UsageError
+from orchestration.runs.records import TrialRow
 from tests.orchestration.commands.compare.answers import assert_short
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
@@ -28,15 +30,8 @@ from tests.orchestration.requests import sweep_request
 
 def slowed(run, by):
     """The same run on a store that takes longer by a factor."""
-
-    def slower(figures):
-        latencies = {name: getattr(figures, name) for name in ("mean", "p50", "p95", "p99", "max")}
-        return changed(figures, **{name: by * value for name, value in latencies.items() if value})
-
-    rows = [
-        changed(row, response_ms=slower(row.response_ms), service_ms=slower(row.service_ms))
-        for row in run.rows
-    ]
+    scaled = (simulated.scaled(msgspec.to_builtins(row), by) for row in run.rows)
+    rows = [msgspec.convert(row, TrialRow) for row in scaled]
     return changed(run, rows=rows)
 
 
@@ -51,7 +46,7 @@ def test_added_latencies_are_computed_within_an_engine(make_run):
         if measured.configuration.cost_ms
     ]
     assert len(prices) == 2
-    assert prices[1] == pytest.approx(3.0 * (prices[0] or 0.0))
+    assert prices[1] == pytest.approx(3.0 * (prices[0] or 0.0), rel=0.001)
 
 
 def test_what_an_acknowledgment_means_is_the_engines(make_run):

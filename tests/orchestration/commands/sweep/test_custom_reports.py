@@ -101,15 +101,32 @@ def test_each_request_pays_for_its_own_commits(tmp_path):
 def test_a_percentile_with_too_few_samples_is_not_shown(tmp_path):
     _, summary, _ = reported(tmp_path, sweep())
     checkout = summary.configurations[1].operations["POST /checkout"]
-    assert checkout.too_few_for == ("p95", "p99")
+    assert checkout.too_few_for == ("p99",)
     assert checkout.response_ms.p99 is None
     assert checkout.cost_ms.p99 is None
-    assert [*checkout.shown_ms] == ["mean", "p50", "max"]
+    assert [*checkout.shown_ms] == ["mean", "p50", "p95", "max"]
 
 
-def test_a_name_that_one_trial_lacks_has_no_added_latency(tmp_path):
+def test_a_name_that_one_trial_lacks_has_the_latency_of_the_others(tmp_path):
     rows = sweep()
     del rows[0]["operations"]["POST /checkout"]
+    _, summary, _ = reported(tmp_path, rows)
+    added = summary.configurations[1].operations["POST /checkout"].cost_ms
+    assert added.mean == pytest.approx(20, abs=0.5)
+
+
+def test_headline_never_rests_on_a_handful_of_requests(tmp_path):
+    rare = {"GET /item/17": simulated_custom.Request(commits=50, per_trial=3)}
+    _, summary, _ = reported(tmp_path / "rare", sweep(simulated_custom.SHOP | rare))
+    assert "`POST /checkout`" in summary.headline
+    _, summary, _ = reported(tmp_path / "only", sweep(rare))
+    assert summary.headline.startswith("Only 9 requests succeeded when waiting for")
+
+
+def test_a_name_that_the_baseline_lacks_has_no_added_latency(tmp_path):
+    rows = sweep()
+    for row in rows[::3]:
+        del row["operations"]["POST /checkout"]
     _, summary, document = reported(tmp_path, rows)
     assert summary.configurations[1].operations["POST /checkout"].cost_ms is None
     assert "`POST /cart`" in summary.headline

@@ -69,7 +69,7 @@ def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
     assert [cell.k for cell in summary.configurations if cell.cost_ms] == [1, 2, 3, 4, 5]
     tail = [cell.cost_ms.p99 for cell in summary.configurations if cell.cost_ms]
     assert None not in tail
-    few = summarise(make_run(stamped("machine-bound", 0, writes=900))).configurations[3].cost_ms
+    few = summarise(make_run(stamped("machine-bound", 0, writes=300))).configurations[3].cost_ms
     assert few is not None
     assert few.p95 is not None
     assert few.p99 is None
