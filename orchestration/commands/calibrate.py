@@ -28,8 +28,10 @@ from orchestration.config.limits import format_duration
 from orchestration.config.request import DEFAULT_OUT, SweepRequest
 from orchestration.config.scenario import expected_duration_s
 from orchestration.errors import ExitCode
+from orchestration.findings.configurations import configurations_of
 from orchestration.findings.foreseen import foreseen
 from orchestration.report.document import Caution, Column, Document, Table
+from orchestration.report.incidents import incidents
 from orchestration.report.media import print_document
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import write_index
@@ -164,6 +166,8 @@ def _warnings(runs: Sequence[Run], code: int) -> list[Caution]:
         Caution(f"Latency at k={k} has no noise floor, because {reason}.", "Try a lower `--rate`.")
         for k, reason in sorted(reasons.items())
     ]
+    for run in runs:
+        warnings += incidents(run, configurations_of(run.rows, run.manifest.ack), run.manifest.run)
     if code:
         warnings.append(Caution("A sweep was stopped or reported a problem (see above)."))
     return warnings

@@ -17,6 +17,7 @@ import msgspec
 from orchestration.analysis.links import same_links
 from orchestration.commands.conditions import can_reorder, implied_by_k, of_sweep
 from orchestration.commands.sweep.command import sweep_all
+from orchestration.commands.sweep.results import reported_configurations
 from orchestration.config.limits import format_duration, format_quorums, parse_quorums
 from orchestration.config.links import followers_of
 from orchestration.config.scenario import expected_duration_s
@@ -27,7 +28,6 @@ from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.configurations import (
     Configuration,
-    configurations_of,
     latency_effect,
     valid_among,
 )
@@ -47,7 +47,7 @@ from orchestration.report.document import (
     Terms,
     words,
 )
-from orchestration.report.incidents import incidents
+from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.marks import LEGEND, cautions, origin_notes
 from orchestration.report.markup import literal
 from orchestration.runner.benchmark import resolve
@@ -345,7 +345,10 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
             *(
                 incident.cause
                 for name, run in _by_name(runs).items()
-                for incident in incidents(run, configurations_of(run.rows, run.manifest.ack), name)
+                for incident in (
+                    *incidents(run, reported_configurations(run), name),
+                    *wait_doubts(run, name),
+                )
             ),
             *(
                 f"{literal(run.manifest.cluster.engine)}: {wording.missing(run, '')}"
@@ -400,7 +403,7 @@ def _measured(run: Run) -> list[Measured]:
     manifest = run.manifest
     name = manifest.cluster.engine
     engine = known(name)
-    configurations = configurations_of(run.rows, manifest.ack)
+    configurations = reported_configurations(run)
     has_several = len({configuration.ack for configuration in configurations}) > 1
     measured = []
     for configuration in configurations:
@@ -536,12 +539,18 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
     warnings = [*map(Caution, comparison.warnings)]
     warnings += cautions(
-        (result.engine, result.configuration.shown_ms.get(name))
+        (result.engine, figures.get(name))
         for result in measured
-        for name in ("p50", "p99")
+        for figures, name in (
+            (result.configuration.shown_ms, "p50"),
+            (result.configuration.shown_ms, "p99"),
+            (result.configuration.added_ms, "p50"),
+        )
     )
     at_largest_k = {result.engine: result for result in measured}.values()
     is_valid = not comparison.warnings and all(result.median for result in measured)
+    added = (result.configuration.added_ms.get("p50") for result in measured)
+    is_valid &= all(figure.is_valid for figure in added if figure)
     warnings += origin_notes(result.configuration.shown_ms.get("mean") for result in measured)
     return Document(
         judgements=[

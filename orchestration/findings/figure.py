@@ -77,7 +77,8 @@ class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
         low, high = self.ci95
         step = 10.0**-decimals
         smaller, larger = sorted([self.value - low, high - self.value])
-        if larger - smaller > max(step, _LOPSIDED * larger) or low == 0 < self.value < larger:
+        is_cut_at_zero = low == 0 and self.value < larger
+        if is_cut_at_zero or larger - smaller > max(step, _LOPSIDED * larger):
             return f" ({fixed(low, decimals)} to {fixed(high, decimals)})"
         # A margin that is rounded to 0 would claim that there is no uncertainty.
         return f" ±{fixed(max(larger, step) if larger else 0.0, decimals)}"

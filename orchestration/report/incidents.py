@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.findings.waiting import doubt_about_wait
 from orchestration.report import sections
 from orchestration.report.document import Caution
 from orchestration.report.markup import code, literal
@@ -26,6 +27,14 @@ def incidents(run: Run, configurations: Sequence[Configuration], name: str = "")
     if not name:
         return warnings
     return [Caution(f"{literal(name)}: {warning.cause}") for warning in warnings]
+
+
+def wait_doubts(run: Run, name: str) -> list[Caution]:
+    """For reports on several runs. That of the sweep, and the memo, begin with this doubt."""
+    doubt = doubt_about_wait(run.rows)
+    return (
+        [Caution(f"{literal(name)}: {wording.WAIT_DOUBTS[doubt].capitalize()}.")] if doubt else []
+    )
 
 
 def failure_in_words(configuration: Configuration, noun: str) -> str:

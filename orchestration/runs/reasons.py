@@ -59,6 +59,7 @@ class Code(StrEnum):
     REPLICA_DIFFERS = "replica_differs"
     REPLICA_UNCHECKED = "replica_unchecked"
     NO_MODEL = "no_model"
+    BUSY_DIFFERENCE = "busy_difference"
 
 
 class _Wording(NamedTuple):
@@ -170,6 +171,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.REPLICA_DIFFERS: _Wording("{url} differs from the {leader}: {detail}"),
     Code.REPLICA_UNCHECKED: _Wording("{url} could not be compared with the {leader}: {detail}"),
     Code.NO_MODEL: _Wording("{text}"),
+    Code.BUSY_DIFFERENCE: _Wording("the difference reflects a busy machine, not the quorum"),
 }
 # These replace the code's own remedy if a reason has the value "cause".
 _REMEDIES: Final[Mapping[Value | None, str]] = {

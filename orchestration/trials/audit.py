@@ -66,7 +66,7 @@ class Evidence:
             times, or wait for each other's locks.
         has_think_time: whether its users may pause between requests by design.
         is_pgbench: whether the load is from pgbench, whose only failures are conflicts.
-        stall_ms: the length of the longest stall, or 0.
+        stalled: how many requests were due during the longest stall.
     """
 
     offered: int
@@ -98,7 +98,7 @@ class Evidence:
     is_custom: bool = False
     has_think_time: bool = False
     is_pgbench: bool = False
-    stall_ms: float = 0.0
+    stalled: float = 0.0
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -332,7 +332,7 @@ def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     growth = evidence.open_at_end - evidence.open_at_start
     is_growing = evidence.open_at_end > BACKLOG_RATIO * evidence.usually_open + LEAST_BACKLOG
     # The backlog of a stall is no overload, even if the trial ends before the stall does.
-    if is_growing and growth > (1 - ACCOUNTED_SHARE) * offered and not evidence.stall_ms:
+    if is_growing and growth - evidence.stalled > (1 - ACCOUNTED_SHARE) * offered:
         return "saturated", Reason(Code.BACKLOG, {"open": evidence.open_at_end, "growth": growth})
     return None
 

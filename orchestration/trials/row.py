@@ -70,6 +70,7 @@ def trial_row(
     k = 0 if headline == "read" else trial.k
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
     mean_s = (describe_ms(total.histograms["response"])["mean"] or 0.0) / 1_000
+    stall_ms = longest_stall_ms(result, scenario.processes)
     evidence = Evidence(
         offered=result.offered,
         completed=result.completed,
@@ -100,7 +101,7 @@ def trial_row(
         is_custom=scenario.custom is not None,
         has_think_time=scenario.has_plain_users,
         is_pgbench=not scenario.uses_locust,
-        stall_ms=longest_stall_ms(result),
+        stalled=result.offered_rate_per_s * stall_ms / 1_000,
     )
     status, reason = audit(evidence)
     row = TrialRow(
@@ -150,7 +151,7 @@ def trial_row(
         contention_share=core_wait_share(evidence),
         machine=observed.machine,
         parity=observed.parity,
-        stall_ms=evidence.stall_ms,
+        stall_ms=stall_ms,
         status=status,
     )
     return with_reason(row, reason) if reason else row

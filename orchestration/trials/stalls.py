@@ -4,10 +4,10 @@ from typing import Final
 
 from orchestration.analysis.stats import NS_PER_MS, percentiles_ns
 from orchestration.load.contract.results import OperationResult, TrialResult
-from orchestration.load.contract.silences import ANY_REQUEST
+from orchestration.load.contract.silences import Silence
 
 SHORTEST_STALL_MS: Final = 250.0
-# A stall is much longer than a request usually takes. Under an overload, or over a long link, a
+# A stall is much longer than that request usually takes. Under an overload, or over a long link, a
 # silence is not. The median would not do, because a stall can delay most requests of a trial.
 USUAL_PERCENTILE: Final = 25.0
 LATENCY_RATIO: Final = 3.0
@@ -15,23 +15,27 @@ LATENCY_RATIO: Final = 3.0
 LEAST_MISSED_RESPONSES: Final = 5
 
 
-def longest_stall_ms(result: TrialResult) -> float:
+def longest_stall_ms(result: TrialResult, processes: int) -> float:
     """Return the length of the longest stall, of all requests or of one operation; 0 if none."""
     total = OperationResult.merged(result.operations.values())
     if not total.ok:
         return 0.0
     # While the load generator itself is held up, it receives no response either.
-    send_lag_ms = percentiles_ns(total.histograms["send_delay"], [99.0])[0] / NS_PER_MS
-    shortest_ms = SHORTEST_STALL_MS + max(send_lag_ms, result.generator_lag_ms)
+    own_lag_ms = max(_percentile_ms(total, "send_delay", 99.0), result.generator_lag_ms)
+    # Each process measures its own silences, so only its share of the responses can be missed.
+    missing_ms = LEAST_MISSED_RESPONSES * 1_000 * result.measured_s * processes
     stalls_ms = [0.0]
-    for name, part in {**result.operations, ANY_REQUEST: total}.items():
-        silence_ms = result.silences_ms.get(name, 0.0)
-        if part.ok and silence_ms >= shortest_ms and _is_unusual(silence_ms, part, result):
-            stalls_ms.append(silence_ms)
+    for name, part in result.operations.items():
+        if not part.ok:
+            continue
+        usual_ms = _percentile_ms(part, "response", USUAL_PERCENTILE)
+        shortest_ms = max(SHORTEST_STALL_MS + own_lag_ms, LATENCY_RATIO * usual_ms)
+        own_ms, shared_ms = result.silences.get(name, Silence())
+        for silence_ms, responses in ((own_ms, part.completed), (shared_ms, total.completed)):
+            if silence_ms >= max(shortest_ms, missing_ms / responses):
+                stalls_ms.append(silence_ms)
     return max(stalls_ms)
 
 
-def _is_unusual(silence_ms: float, part: OperationResult, result: TrialResult) -> bool:
-    usual_ms = percentiles_ns(part.histograms["response"], [USUAL_PERCENTILE])[0] / NS_PER_MS
-    usual_gap_ms = 1_000 * result.measured_s / part.completed
-    return silence_ms >= max(LATENCY_RATIO * usual_ms, LEAST_MISSED_RESPONSES * usual_gap_ms)
+def _percentile_ms(part: OperationResult, quantity: str, level: float) -> float:
+    return percentiles_ns(part.histograms[quantity], [level])[0] / NS_PER_MS

@@ -47,7 +47,7 @@ def result_of(configuration: Configuration, request: str) -> Configuration | Ope
 
 def latencies_of(configuration: Configuration | None, request: str) -> Mapping[str, Figure]:
     result = result_of(configuration, request) if configuration else None
-    return result.shown_ms if result else {}
+    return result.shown_ms if result and not result.is_handful else {}
 
 
 def is_cost_known(option: Option, advice: Advice) -> bool:

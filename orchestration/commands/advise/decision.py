@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from orchestration.commands.advise.evidence import Ending
+from orchestration.commands.advise.evidence import LATENCIES, Ending
 from orchestration.commands.advise.facts import facts_of
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
@@ -13,6 +13,8 @@ from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.runbook import replication_of, runbook_of
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
+from orchestration.report.markup import code
+from orchestration.report.sections import shortened
 from orchestration.text import exact, series
 
 
@@ -115,6 +117,9 @@ def _recommendation(option: Option, advice: Advice) -> str:
     text = f"{title} (k={option.k}){where}."
     if advice.conditions.requirements or advice.rate_needed:
         text += f" It {_needs(advice)}."
+    limits_latency = any(each.quantity in LATENCIES for each in advice.conditions.requirements)
+    if limits_latency and (request := advice.requests.get(option.engine)):
+        text += f" The latency is that of {code(shortened(request))}, which slows most."
     if facts_of(option, advice).has_lost_after_failover:
         text += " In a drill, it ended at a failover, and the next failover lost data."
     if Status.NOT_RESUMED in _doubts(option, advice):

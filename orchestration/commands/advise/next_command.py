@@ -20,7 +20,7 @@ from orchestration.commands.saturate.results import summarise
 from orchestration.commands.sweep import next_command as after_sweep
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
-from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.configurations import HANDFUL, Configuration, configurations_of
 from orchestration.findings.wording import engine_of, piloted_options, request_noun
 from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code, literal
@@ -93,7 +93,7 @@ class NextRuns(NamedTuple):
             )
             return f"the sweep was distorted; {suggestion.as_clause()}"
         samples = result.ok if result else latency.headline_ok
-        factor = SAMPLES_MARGIN * SAMPLES_NEEDED[statistic] / max(samples, 1)
+        factor = SAMPLES_MARGIN * max(SAMPLES_NEEDED[statistic], HANDFUL) / max(samples, 1)
         longer = {"--duration": math.ceil(factor * latency.measured_s / latency.trials)}
         if latency.trials == 1:  # a requirement needs an interval too
             longer["--trials"] = TRIAL_COUNTS[0]

@@ -35,7 +35,6 @@ from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.drill.verdict import interval_of
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import QuorumResult
-from orchestration.config.thresholds import Threshold
 from orchestration.findings.configurations import Configuration, valid_among
 
 
@@ -55,13 +54,13 @@ def of_sweep(run: str, configuration: Configuration, request: str) -> Iterator[O
             )
 
 
-def of_search(run: str, result: QuorumResult, objective: Threshold) -> Iterator[Observation]:
+def of_search(run: str, result: QuorumResult) -> Iterator[Observation]:
     if result.found == "unknown":
         return
     most = None
     if result.next_rate and result.found != "at-least" and not result.limited_by:
         most = math.nextafter(result.next_rate, 0.0)  # the next rate itself missed the SLO
-    least = result.safe_rate(objective) if result.breach(objective) else result.rate or 0.0
+    least = (result.safe_rate if result.breach else result.rate) or 0.0
     yield Observation(
         run=run, source=Source.BENCHMARK, k=result.k, quantity=RATE, least=least, most=most
     )

@@ -42,10 +42,11 @@ from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.conditions import implied_by_k
 from orchestration.commands.saturate.report import at_final_rates
 from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
+from orchestration.commands.sweep.results import reported_configurations
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
-from orchestration.findings.configurations import Configuration, configurations_of, valid_among
+from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.incidents import incidents
@@ -244,9 +245,7 @@ class _Advisor:
             observations += observing.of_sweep(subject.sweep.manifest.run, latency, self._request)
         sustained = None
         if subject.search and (result := self._rates.get(k)):
-            observations += observing.of_search(
-                subject.search.run.manifest.run, result, subject.search.goal.threshold
-            )
+            observations += observing.of_search(subject.search.run.manifest.run, result)
             sustained = _sustained(subject.search.goal.objective, result)
         if outcome:
             observations += observing.of_chaos(
@@ -308,7 +307,7 @@ def _common_cluster(subject: Subject) -> tuple[int, str, list[str]]:
 def _latencies(subject: Subject, ack: str) -> dict[int, Configuration]:
     if subject.sweep is None:
         return {}
-    configurations = configurations_of(subject.sweep.rows, subject.sweep.manifest.ack)
+    configurations = reported_configurations(subject.sweep)
     return {result.k: result for result in configurations if result.ack == ack}
 
 
@@ -344,6 +343,7 @@ def _sustained(objective: str, result: QuorumResult) -> Sustained:
         next_rate=result.next_rate,
         why=result.reason or describe_search_limit(result),
         limited_by=result.limited_by,
+        is_breached=result.breach is not None,
     )
 
 

@@ -44,6 +44,7 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         objective, found, rate, next_rate: as in ``saturation.json``.
         limited_by: ``machine`` or ``generator`` if the rate is only a lower bound.
+        is_breached: whether the result has a ``breach``.
     """
 
     objective: str
@@ -52,6 +53,7 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
     next_rate: float | None
     why: str
     limited_by: str = ""
+    is_breached: bool = False
 
 
 class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):

@@ -20,7 +20,7 @@ from orchestration.commands.chaos.results import (
     failovers_with_loss,
     fault_name,
 )
-from orchestration.commands.saturate.results import sustained_in_words
+from orchestration.commands.saturate.results import rate_in_words, sustained_in_words
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.findings.figure import text_of
 from orchestration.findings.wording import percent_change
@@ -251,6 +251,8 @@ def _rates(options: Sequence[Option], unit: str) -> list[Column]:
 
 
 def _rate(sustained: Sustained) -> str:
+    if sustained.is_breached:
+        return f"{rate_in_words(sustained.rate)} only in most trials"
     if sustained.limited_by:
         return sustained_in_words("at-least" if sustained.rate else "unknown", sustained.rate)
     return sustained_in_words(sustained.found, sustained.rate)

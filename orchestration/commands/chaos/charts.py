@@ -119,9 +119,12 @@ def _mean_line(lines: Sequence[Sequence[float | None]]) -> list[Point]:
 def response_times(run: ChaosRun, fault: str) -> Curves:
     parts = [part for part in run.parts if fault in part.response_ms]
     has_failover = fault != SILENT_FOLLOWER
+    caption = "Lost writes are included. A gap means that no write was acknowledged."
+    if len(parts) > len({part.k for part in parts}):  # a part stores no histograms
+        caption += " A line is the mean of several clusters' percentiles, so it understates peaks."
     return Curves(
         heading=f"Write latency: {fault_name(fault, run.manifest.plan.engine)}",
-        caption="Lost writes are included. A gap means that no write was acknowledged.",
+        caption=caption,
         views={
             name: {
                 f"k={k}": _mean_line(

@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import math
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import numpy as np
 
 from orchestration.analysis.changes import TRIALS_NEEDED, geometric_mean, values_per_trial
-from orchestration.analysis.stats import SAMPLES_NEEDED, STATISTICS, samples_for
+from orchestration.analysis.stats import (
+    SAMPLES_NEEDED,
+    STATISTICS,
+    filled_buckets,
+    merge_histograms,
+    samples_for,
+)
+from orchestration.findings.configurations import HANDFUL
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.pooled import pooled
-from orchestration.findings.validity import RATE, refusal, samples_of, worst_status
+from orchestration.findings.validity import RATE, many_errors_of, refusal, samples_of, worst_status
+from orchestration.runs.records import response_histogram
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -27,15 +37,28 @@ PERCENTILES_OF: Mapping[str, tuple[str, ...]] = {TAIL: ("p50", "p99"), SPREAD: (
 SHAPE_SAMPLES: Mapping[str, int] = {TAIL: SAMPLES_NEEDED["p99"], SPREAD: samples_for("p90")}
 # Shapes scatter more than their percentiles: with three trials per run, no change would show.
 SHAPE_TRIALS = 4
+# In standard errors. A workload can have dozens of request names.
+CHANCE_ERRORS = 3.0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MetricValues:
-    """One value per trial, and for a latency its figure, even if that is not valid."""
+    """A metric of one configuration.
 
-    values: list[float]
+    Attributes:
+        values: one per trial; none if the metric is not valid.
+        figure: that of a latency, even if it is not valid.
+        samples: the successful requests.
+        is_short: whether the metric lacks nothing but samples.
+        has_failures: whether over 1% of the requests failed.
+    """
+
+    values: Sequence[float] = ()
     reason: str = ""
     figure: Figure | None = None
+    samples: int = 0
+    is_short: bool = False
+    has_failures: bool = False
 
     @property
     def mean(self) -> float | None:
@@ -64,19 +87,42 @@ def has_metric(trials: Sequence[TrialRow], name: str) -> bool:
 
 def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
     """Return a metric of a configuration, or why it is not valid."""
-    figure = latency_figure(trials, name) if name in STATISTICS else None
+    metric = MetricValues(
+        figure=latency_figure(trials, name) if name in STATISTICS else None,
+        samples=samples_of(trials),
+        has_failures=many_errors_of(trials, trials[0].operation) is not None,
+    )
     for part in PERCENTILES_OF.get(name, (name,)):
         if refused := refusal(trials, part):
             problem = f"has no valid {metric_name(part)}"
             if refused.because == "stamp":
                 problem = f"has the status {worst_status(trials)}"
-            return MetricValues([], f"{problem} ({refused.why(trials[0].engine)})", figure)
+            reason = f"{problem} ({refused.why(trials[0].engine)})"
+            return replace(metric, reason=reason, is_short=refused.because == "samples")
+    if metric.samples < HANDFUL:
+        return replace(metric, reason=f"has only {count(metric.samples, 'sample')}", is_short=True)
     if not (values := _values(trials, name)):
-        return MetricValues([], f"has no valid {metric_name(name)} (one trial did not record it)")
+        return replace(
+            metric, reason=f"has no valid {metric_name(name)} (one trial did not record it)"
+        )
     if len(values) < TRIALS_NEEDED:
         reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
-        return MetricValues(values, reason, figure)
-    return MetricValues(values, figure=figure)
+        return replace(metric, values=values, reason=reason)
+    return replace(metric, values=values)
+
+
+def chance_factor(base: Sequence[TrialRow], new: Sequence[TrialRow]) -> float:
+    """Return by what factor the mean of a rare request can rise through the choice of samples."""
+    samples = samples_of(base), samples_of(new)
+    if not all(samples):
+        return 1.0
+    variation = 1.0  # a handful does not show it
+    if samples[0] >= HANDFUL:
+        parts = (row.operations[row.operation] for row in base if row.headline_ok)
+        values_ns, _, counts = filled_buckets(merge_histograms(map(response_histogram, parts)))
+        mean_ns = np.average(values_ns, weights=counts)
+        variation = math.sqrt(np.average((values_ns - mean_ns) ** 2, weights=counts)) / mean_ns
+    return math.exp(CHANCE_ERRORS * variation * math.sqrt(sum(1 / number for number in samples)))
 
 
 def _values(trials: Sequence[TrialRow], name: str) -> list[float]:

@@ -124,7 +124,8 @@ def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
         return "worse"
     if base.is_undecided or new.is_undecided or _has_incomparable_writes(base, new):
         return "unknown"
-    if _is_slower(new, base, margin) or (base.reads, new.reads) == ("continued", "unknown"):
+    is_much_worse = _is_slower(new, base, margin) or _has_more_wrong_writes(new, base, margin)
+    if is_much_worse or (base.reads, new.reads) == ("continued", "unknown"):
         return "unclear"
     if base.outcome == "recovered" and _keeps_old_server(new) and not _keeps_old_server(base):
         return "unclear"
@@ -151,6 +152,15 @@ def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
     if other.outcome != "recovered":
         return False
     return result.has_failed or (result.reads == "stopped" and other.reads in {None, "continued"})
+
+
+def _has_more_wrong_writes(new: FaultResult, base: FaultResult, margin: Margin) -> bool:
+    counts = [
+        (base.lost, new.lost),
+        (base.app_lost, new.app_lost),
+        (base.app_duplicates, new.app_duplicates),
+    ]
+    return any(before and after and after > margin.above(before) for before, after in counts)
 
 
 def _keeps_old_server(result: FaultResult) -> bool:
@@ -198,4 +208,6 @@ def _headline(faults: list[FaultComparison], new: RehearsalSummary) -> str:
         parts.append(f"In NEW, the application did not recover from {series(failed)}.")
     if wrong := [fault.fault for fault in new.faults if fault.has_wrong_writes]:
         parts.append(f"In NEW, the application lost or duplicated writes in {series(wrong)}.")
+    if losing := [fault.fault for fault in new.faults if fault.lost]:
+        parts.append(f"In NEW, the database lost writes in {series(losing)}.")
     return " ".join(parts)

@@ -20,7 +20,6 @@ from orchestration.commands.compare.results import (
     percent,
 )
 from orchestration.findings import wording
-from orchestration.findings.configurations import configurations_of
 from orchestration.findings.validity import RATE
 from orchestration.findings.wording import labels, listed
 from orchestration.report import charts as report_charts
@@ -37,7 +36,6 @@ from orchestration.report.document import (
     Terms,
     words,
 )
-from orchestration.report.incidents import incidents
 from orchestration.report.marks import cautions, origin_notes
 from orchestration.report.markup import literal
 from orchestration.report.sections import PERCENTILES, name_column, shortened
@@ -216,10 +214,7 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
             places.append((place, value))
     yield from cautions(places, runs["NEW"].manifest.engine)
     yield from origin_notes(_figure(row, side) for row in comparison.rows for side in runs)
-    for side, measured in runs.items():
-        yield from incidents(
-            measured, configurations_of(measured.rows, measured.manifest.ack), side
-        )
+    yield from map(Caution, comparison.warnings)
     shared = [configuration.key for configuration in comparison.configurations]
     keys = [*shared, *comparison.only_in_base, *comparison.only_in_new]
     if comparison.differences:
@@ -245,8 +240,14 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
 
 def _one_sided_requests(requests: Sequence[Row]) -> Iterator[Caution]:
     for run, names in (
-        ("BASE", sorted({row.request for row in requests if row.metric.base})),
-        ("NEW", sorted({row.request for row in requests if row.metric.new})),
+        (
+            "BASE",
+            sorted({row.request for row in requests if row.metric.base and not row.metric.new}),
+        ),
+        (
+            "NEW",
+            sorted({row.request for row in requests if row.metric.new and not row.metric.base}),
+        ),
     ):
         shown = [literal(shortened(name)) for name in names[:NAMES_IN_WARNING]]
         if len(names) > len(shown):

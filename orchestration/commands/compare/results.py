@@ -13,18 +13,26 @@ from orchestration.commands.compare.metrics import (
     FIGURES,
     SHAPES,
     MetricValues,
+    chance_factor,
     has_metric,
     metric_name,
     trials_by_configuration,
     values_of,
 )
 from orchestration.commands.conditions import of_sweep
-from orchestration.findings.figure import Figure
-from orchestration.findings.validity import RATE, with_headline, worst_status
+from orchestration.findings.configurations import HANDFUL, configurations_of
+from orchestration.findings.figure import TOO_HIGH, Figure
+from orchestration.findings.validity import (
+    RATE,
+    many_errors_of,
+    samples_of,
+    with_headline,
+    worst_status,
+)
 from orchestration.findings.wording import labels, load_options
+from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
-from orchestration.runs.reasons import Code
 from orchestration.runs.records import ConfigurationKey, TrialStatus
 from orchestration.text import count, exact, fixed, latency_decimals, series, span
 
@@ -53,8 +61,8 @@ ChangeVerdict = Literal[
 SCHEMA = 2
 WORSE: tuple[ChangeVerdict, ...] = ("slower", "wider", "lower")
 BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
-# The other latencies, and those of single requests, often differ by `LARGE_PERCENT` between equal
-# runs. Their increase counts from the upper end of BASE's interval.
+# The others often differ by `LARGE_PERCENT` between equal runs, so their increase counts from the
+# upper end of BASE's interval.
 STEADY = frozenset({"mean", "p50"})
 # These conditions may differ, because they only change which trials are run.
 FREE = frozenset({"quorums", "trials"})
@@ -72,6 +80,7 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
         reason: why the verdict is ``unknown``.
         is_large: whether it got worse by so much that the comparison must not pass, whatever the
             verdict.
+        is_uncompared: whether the verdict is ``unknown`` for a reason that can hide a regression.
         base_figure, new_figure: the figures of a latency, even if they are not valid.
     """
 
@@ -83,15 +92,9 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     verdict: ChangeVerdict = "unknown"
     reason: str = ""
     is_large: bool = False
+    is_uncompared: bool = False
     base_figure: Figure | None = None
     new_figure: Figure | None = None
-
-    @property
-    def is_uncompared(self) -> bool:
-        """Whether it is unknown because of NEW, or because its requests often fail."""
-        reasons = self.new_figure.reasons if self.new_figure else ()
-        has_failures = any(reason.code == Code.MANY_ERRORS for reason in reasons)
-        return self.verdict == "unknown" and (self.base is not None or has_failures)
 
     @property
     def estimate(self) -> float:
@@ -111,8 +114,7 @@ class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_
         statuses: the status in BASE and in NEW.
         figures: by metric: ``mean``, ``p50``, ``p95``, ``p99``, ``p99_over_p50``, ``spread`` and
             ``achieved_rate``.
-        requests: only for a custom workload: by request name, the latencies in the form of
-            ``figures``.
+        requests: by request name or further operation, the latencies in the form of ``figures``.
     """
 
     trials: tuple[int, int]
@@ -148,6 +150,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
         sentence: the main result.
         margin_percent: the value of ``--margin``.
         differences, notes: the conditions that differ between the runs, and further remarks.
+        warnings: sentences on failed requests, stalls, and a workload that did not wait.
         configurations: the configurations that both runs have.
         only_in_base, only_in_new: configurations that only one run has.
     """
@@ -161,6 +164,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     margin_percent: float | None = None
     differences: list[str]
     notes: list[str]
+    warnings: list[str] = []
     configurations: list[ConfigurationComparison] = msgspec.field(name="cells")
     only_in_base: list[ConfigurationKey]
     only_in_new: list[ConfigurationKey]
@@ -240,6 +244,14 @@ def compare(
             for difference in of_sweep(base).differences(of_sweep(new), FREE)
         ],
         notes=[],
+        warnings=[
+            warning.cause
+            for name, run in (("BASE", base), ("NEW", new))
+            for warning in (
+                *incidents(run, configurations_of(run.rows, run.manifest.ack), name),
+                *wait_doubts(run, name),
+            )
+        ],
         configurations=configurations,
         only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
         only_in_new=sorted(new_trials.keys() - base_trials.keys(), key=_sort_key),
@@ -264,17 +276,14 @@ def _compare_configuration(
             continue
         restarts = calibration.of(key.k, key.ack, name) if calibration else None
         old, now = values_of(base, name), values_of(new, name)
-        metrics[name] = _compare_metric(
-            name, old, now, restarts, margin_percent, is_steady=name in STEADY
-        )
+        limit = _LargeIncrease(_large_factor(margin_percent), is_steady=name in STEADY)
+        metrics[name] = _compare_metric(name, (old, now), restarts, margin_percent, limit)
     return ConfigurationComparison(
         **asdict(key),
         trials=(len(base), len(new)),
         statuses=(worst_status(base), worst_status(new)),
         figures=metrics,
-        requests=_compare_requests(base, new, margin_percent)
-        if base[0].is_custom and new[0].is_custom
-        else {},
+        requests=_compare_requests(base, new, margin_percent),
     )
 
 
@@ -282,27 +291,31 @@ def _compare_requests(
     base: Sequence[TrialRow], new: Sequence[TrialRow], margin_percent: float | None
 ) -> dict[str, dict[str, MetricChange]]:
     """Compare each request name, without a calibration, which has measured other requests."""
-    trials = [*base, *new]
-    names = {name for row in trials for name in row.other_operations if row.operations[name].ok}
+    if base[0].is_custom != new[0].is_custom:
+        return {}
     requests = {}
-    for name in sorted(names):
-        runs = [[with_headline(row, name) for row in rows] for rows in (base, new)]
-        metrics = {
-            statistic: _compare_metric(
-                statistic,
-                values_of(runs[0], statistic),
-                values_of(runs[1], statistic),
-                None,
-                margin_percent,
-            )
-            for statistic in STATISTICS
-        }
-        requests[name] = {
-            statistic: metric
-            for statistic, metric in metrics.items()
-            if statistic == "mean" or metric.base is not None or metric.new is not None
-        }
+    for name in sorted({name for row in (*base, *new) for name in row.other_operations}):
+        old, now = ([with_headline(row, name) for row in rows] for rows in (base, new))
+        if not samples_of(old) and not samples_of(now) and many_errors_of(old, name):
+            continue  # it never succeeded, so nothing about it can have got worse
+        factor = max(_large_factor(margin_percent), chance_factor(old, now))
+        metrics = {}
+        for statistic in STATISTICS:
+            values = values_of(old, statistic), values_of(now, statistic)
+            limit = _LargeIncrease(factor, is_steady=statistic == "mean")
+            metric = _compare_metric(statistic, values, None, margin_percent, limit)
+            if _is_short_by_chance(*values):
+                metric = replace(metric, is_uncompared=False)
+            if statistic == "mean" or metric.base is not None or metric.new is not None:
+                metrics[statistic] = metric
+        requests[name] = metrics
     return requests
+
+
+def _is_short_by_chance(base: MetricValues, new: MetricValues) -> bool:
+    """Users choose their tasks at random, so NEW can have 19 samples where BASE has 20."""
+    has_vanished = base.samples >= 2 * max(new.samples, HANDFUL)
+    return new.is_short and not (has_vanished or new.has_failures)
 
 
 def _different_rates(base: Run, new: Run) -> str:
@@ -324,26 +337,45 @@ def _different_rates(base: Run, new: Run) -> str:
     return f"{problem} Repeat {higher} with {code(options)}."
 
 
+def _large_factor(margin_percent: float | None) -> float:
+    return 1 + max(LARGE_PERCENT, margin_percent or 0.0) / 100
+
+
+class _LargeIncrease(NamedTuple):
+    """The noise of NEW excuses nothing, because a regression can consist of stalls."""
+
+    factor: float
+    is_steady: bool
+
+    def is_seen(self, name: str, base: MetricValues, new: MetricValues) -> bool:
+        if name == RATE:
+            return bool(base.mean and new.mean and base.mean > self.factor * new.mean)
+        if base.figure is None or new.figure is None:
+            return False
+        is_ceiling = base.figure.mark == TOO_HIGH and new.figure.is_valid
+        usual_ms = base.figure.value if self.is_steady or is_ceiling else base.figure.bounds.most
+        return new.figure.value > self.factor * usual_ms
+
+
 def _compare_metric(
     name: str,
-    base: MetricValues,
-    new: MetricValues,
+    values: tuple[MetricValues, MetricValues],
     restarts: Calibrated | None,
     margin_percent: float | None,
-    *,
-    is_steady: bool = False,
+    large: _LargeIncrease,
 ) -> MetricChange:
-    large_percent = max(LARGE_PERCENT, margin_percent or 0.0)
+    base, new = values
     metric = MetricChange(
         base=base.mean,
         new=new.mean,
-        is_large=_is_large(name, base, new, 1 + large_percent / 100, is_steady=is_steady),
+        is_large=large.is_seen(name, base, new),
         base_figure=base.figure,
         new_figure=new.figure,
     )
     runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
-    if reasons := [f"{run} {values.reason}" for run, values in runs.items() if values.reason]:
-        return replace(metric, reason=", and ".join(reasons))
+    if reasons := [f"{run} {each.reason}" for run, each in runs.items() if each.reason]:
+        is_uncompared = base.mean is not None or new.has_failures
+        return replace(metric, reason=", and ".join(reasons), is_uncompared=is_uncompared)
     trials = len(base.values), len(new.values)
     measured = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
     floor = noise_floor(base.values, new.values, restarts)
@@ -356,18 +388,6 @@ def _compare_metric(
         floor_source=floor.source,
         verdict="unclear" if metric.is_large and verdict not in WORSE else verdict,
     )
-
-
-def _is_large(
-    name: str, base: MetricValues, new: MetricValues, factor: float, *, is_steady: bool
-) -> bool:
-    """The noise of NEW excuses nothing, because a regression can consist of stalls."""
-    if name == RATE:
-        return bool(base.mean and new.mean and base.mean > factor * new.mean)
-    if base.figure is None or new.figure is None:
-        return False
-    usual_ms = base.figure.value if is_steady else base.figure.bounds.most
-    return new.figure.value > factor * usual_ms
 
 
 def _verdict(name: str, outcome: Direction) -> ChangeVerdict:

@@ -63,7 +63,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
     return Document(
         name=summary.run,
         sentence=summary.headline,
-        judgements=[_judgement(summary, search.goal.threshold)],
+        judgements=[_judgement(summary)],
         chart=Chart(
             name="throughput_vs_latency",
             shows="Latency against throughput for each k",
@@ -75,7 +75,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
         ),
         next_command=suggestion.command,
         details=[
-            _rates_table(search.counted, summary),
+            _rates_table(search.counted, summary, search.goal.threshold),
             sections.over_time(search.run),
             _method(search.run),
             sections.acknowledgment(search.run),
@@ -87,12 +87,12 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
     )
 
 
-def _judgement(summary: SaturationSummary, objective: Threshold) -> Judgement:
+def _judgement(summary: SaturationSummary) -> Judgement:
     judgement = sections.measured(summary.verdict, summary.status)
     doubtful = [
         result.k
         for result in summary.results
-        if result.limited_by or result.reason or result.breach(objective)
+        if result.limited_by or result.reason or result.breach
     ]
     if judgement.tone == "good" and doubtful:
         return judgement._replace(text=f"doubtful at k={format_quorums(doubtful)}", tone="doubtful")
@@ -100,12 +100,14 @@ def _judgement(summary: SaturationSummary, objective: Threshold) -> Judgement:
 
 
 def at_final_rates(search: SearchRun, summary: SaturationSummary) -> Iterator[Caution]:
-    """Yield what went wrong at the sustained rates. At higher ones, that is expected."""
+    """Yield what went wrong up to the sustained rates. At higher ones, that is expected."""
     for result in summary.results:
-        if breach := saturate_results.describe_breach(result, search.goal.threshold):
-            yield Caution(f"k={result.k}: {breach}.", "Plan with a lower rate.")
-    final = {(result.k, result.rate) for result in summary.results}
-    rows = [row for row in search.run.rows if (row.k, row.rate) in final]
+        if breach := saturate_results.describe_breach(result, summary):
+            rate = saturate_results.rate_in_words(result.rate)
+            cause = f"k={result.k} passed most trials at {rate}/s, but {breach}."
+            yield Caution(cause, "Plan with a lower rate.", UNRELIABLE)
+    highest = {result.k: result.rate or 0.0 for result in summary.results}
+    rows = [row for row in search.run.rows if (row.rate or 0.0) <= highest.get(row.k, 0.0)]
     yield from incidents(search.run, configurations_of(rows, search.run.manifest.ack))
 
 
@@ -127,7 +129,7 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
     for limit, cause in LIMITS.items():
         if ks := format_quorums(result.k for result in results if result.limited_by == limit):
             yield Caution(f"k={ks}: the rate is a lower bound, because {cause}.", mark=TOO_LOW)
-    if any(UNRELIABLE in saturate_results.share_in_words(result, results[0]) for result in results):
+    if any(result.share is not None and result.share_is is None for result in results):
         yield Caution("The ratio of two lower bounds is unreliable.", mark=UNRELIABLE)
 
 
@@ -169,8 +171,8 @@ def _main_table(summary: SaturationSummary) -> Table:
     rates = []
     for result in results:
         rate = saturate_results.sustained_in_words(result.found, result.rate)
-        if result.limited_by:
-            rate += TOO_LOW
+        if result.breach or result.limited_by:
+            rate += UNRELIABLE if result.breach else TOO_LOW
         rates.append(rate)
     shares = [saturate_results.share_in_words(result, base) for result in results]
     failed = [saturate_results.rate_in_words(result.next_rate) for result in results]
@@ -187,7 +189,14 @@ def _main_table(summary: SaturationSummary) -> Table:
     return Table(columns=columns, look="main")
 
 
-def _rates_table(run: Run, summary: SaturationSummary) -> Table:
+def _answer(point: Point, objective: Threshold) -> str:
+    text = ANSWERS.get(point.answer or "", "undecided")
+    return (
+        f"{text} only in most trials" if point.answer == "met" and point.breach(objective) else text
+    )
+
+
+def _rates_table(run: Run, summary: SaturationSummary, objective: Threshold) -> Table:
     tried = [(result.k, point) for result in summary.results for point in result.points]
     columns = [
         Column("k", [str(k) for k, _ in tried]),
@@ -199,7 +208,7 @@ def _rates_table(run: Run, summary: SaturationSummary) -> Table:
             "CPU utilization",
             [ABSENT if point.busy is None else f"{point.busy:.0%}" for _, point in tried],
         ),
-        words("result", [ANSWERS.get(point.answer or "", "undecided") for _, point in tried]),
+        words("result", [_answer(point, objective) for _, point in tried]),
         Column("trials", [str(point.trials) for _, point in tried]),
         words("status", [point.status for _, point in tried], tones=STATUS_TONES),
         words("reason", [point.reason for _, point in tried]),

@@ -104,6 +104,9 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
         trials: the number of trials at this k.
         reason: why the result is unknown.
         points: one per tested rate.
+        breach: the latency at ``rate``, if most trials met the SLO but all their requests together
+            did not.
+        safe_rate: only with a ``breach``: the highest lower rate at which they did, if any.
     """
 
     k: int
@@ -119,19 +122,8 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
     trials: int
     reason: str
     points: list[Point]
-
-    def breach(self, objective: Threshold) -> Figure | None:
-        """Return the latency at ``rate`` if most trials met the SLO, but not all their requests."""
-        return self.point.breach(objective) if self.point else None
-
-    def safe_rate(self, objective: Threshold) -> float:
-        """Return the highest rate, up to ``rate``, at which all requests together met the SLO."""
-        rates = (
-            point.rate
-            for point in self.points
-            if point.answer == "met" and not point.breach(objective)
-        )
-        return max((rate for rate in rates if rate <= (self.rate or 0.0)), default=0.0)
+    breach: Figure | None = None
+    safe_rate: float | None = None
 
     @property
     def next_point(self) -> Point | None:
@@ -231,9 +223,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         results=results,
         unit=wording.request_noun(manifest) if manifest.custom else msgspec.UNSET,
     )
-    return replace(
-        summary, sentence=_sentence(summary), headline=_headline(summary, goal.threshold)
-    )
+    return replace(summary, sentence=_sentence(summary), headline=_headline(summary))
 
 
 def _result(
@@ -243,6 +233,15 @@ def _result(
     points = _points(trace, configurations, goal)
     above = None if finding.above is None else points[finding.above]
     best_point = None if finding.rung is None else points[finding.rung]
+    breach = best_point.breach(goal.threshold) if best_point else None
+    safe_rates = [
+        point.rate
+        for rung, point in points.items()
+        if breach
+        and rung < (finding.rung or 0)
+        and point.answer == "met"
+        and not point.breach(goal.threshold)
+    ]
     return QuorumResult(
         k=trace.k,
         found=finding.kind if trace.is_known else "unknown",  # type: ignore[arg-type] # is a SearchOutcome
@@ -259,6 +258,8 @@ def _result(
         if trace.is_known
         else why_no_request(goal.threshold, search_run.run.rows) or why_unknown(trace),
         points=sorted(points.values(), key=lambda point: point.rate),
+        breach=breach,
+        safe_rate=max(safe_rates, default=None),
     )
 
 
@@ -472,7 +473,9 @@ def title(summary: SaturationSummary) -> str:
         lowest = rate_in_words(result.next_rate)
         return f"{subject} does not meet {objective}, even at {lowest} {unit}"
     rate = rate_in_words(result.rate)
-    if _is_lower_bound(result):
+    if result.breach:
+        rate += UNRELIABLE
+    elif _is_lower_bound(result):
         rate = f"at least {rate}"
     return f"{subject} sustains {rate} {unit} with {objective}"
 
@@ -481,21 +484,26 @@ def _is_lower_bound(result: QuorumResult) -> bool:
     return result.found == "at-least" or bool(result.limited_by)
 
 
-def describe_breach(result: QuorumResult, objective: Threshold) -> str:
+def describe_breach(result: QuorumResult, summary: SaturationSummary) -> str:
     """Return a clause if the rate met the SLO only in most trials; otherwise ""."""
-    if not (latency := result.breach(objective)):
+    if not (latency := result.breach):
         return ""
     value = latency.text(latency_decimals([latency.value]))
-    return f"{objective.quantity} over all trials at that rate is {value} ms, which misses the SLO"
+    return f"{summary.quantity} over all trials at that rate is {value} ms, which misses the SLO"
 
 
-def _headline(summary: SaturationSummary, objective: Threshold) -> str:
+def _finding(summary: SaturationSummary) -> str:
+    result = _subject(summary)
+    if result and (breach := describe_breach(result, summary)):
+        return f"{title(summary)} in {votes_in_words(result)} trials, but {breach}"
+    return title(summary)
+
+
+def _headline(summary: SaturationSummary) -> str:
     result = _subject(summary)
     base = summary.results[0]
-    if result and (breach := describe_breach(result, objective)):
-        return f"{title(summary)} in {votes_in_words(result)} trials, but {breach}."
-    if result is None or result.share_is != "exact":
-        return f"{title(summary)}."
+    if result is None or result.share_is != "exact" or result.breach or base.breach:
+        return f"{_finding(summary)}."
     if effect_on_rate(result, base) == "noisy":
         return f"{title(summary)}. To tell what k costs, pass --precision 5%."
     return f"{title(summary)}. That is {result.share:.0%} of the throughput at k={base.k}."
@@ -527,7 +535,7 @@ def _sentence(summary: SaturationSummary) -> str:
         limit = f"{result.ended_by} could offer no more"
     else:
         limit = f"trials at {rate} were inconclusive"
-    return f"{title(summary)}; {limit}."
+    return f"{_finding(summary)}; {limit}."
 
 
 def votes_in_words(result: QuorumResult) -> str:
@@ -582,7 +590,7 @@ def share_in_words(result: QuorumResult, base: QuorumResult) -> str:
     if result.share is None:
         return ABSENT
     percentage = f"{result.share:.0%}"
-    if _is_lower_bound(result) and _is_lower_bound(base):
+    if (_is_lower_bound(result) and _is_lower_bound(base)) or result.breach or base.breach:
         return f"{percentage}{UNRELIABLE}"
     if _is_lower_bound(result):
         return f"≥ {percentage}"

@@ -23,7 +23,7 @@ from orchestration.runs.folder import to_json
 from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE
 from orchestration.runs.reasons import Code, Reason
 from orchestration.system.files import MADE_BY
-from orchestration.text import count
+from orchestration.text import count, seconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -186,6 +186,7 @@ def _describe_results(run: Run, configuration: Configuration, decimals: int) -> 
             f"{counts}, errors: {sections.errors(configuration)}",
             ", ".join([*rates, *latencies]),
             f"replica check: {configuration.parity}",
+            *(f"stalled for {seconds(stall_ms / 1_000)}" for stall_ms in configuration.stalls_ms),
             *configuration.notes,
         ]
     )

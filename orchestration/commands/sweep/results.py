@@ -41,7 +41,7 @@ from orchestration.findings.threshold_results import exit_code as of_thresholds
 from orchestration.findings.waiting import Doubt, doubt_about_wait
 from orchestration.findings.wording import listed
 from orchestration.report.suggestion import Suggestion
-from orchestration.runs.reasons import merge_reasons
+from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -114,7 +114,7 @@ def summarise(run: Run) -> Summary:
     )
     main = main_configuration(configurations, manifest)
     is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
-    reported = [*map(_without_costs, configurations)] if is_hidden else configurations
+    reported = _reported(run, configurations)
     # The headline is about a row of the table, in which rare request names are pooled.
     pooled = with_rare_names_pooled(run, configurations) if manifest.custom else configurations
     pooled_main = main_configuration(pooled, manifest)
@@ -163,9 +163,24 @@ def summarise(run: Run) -> Summary:
     )
 
 
+def reported_configurations(run: Run) -> list[Configuration]:
+    """Return the configurations as the sweep's own report has them, for other commands."""
+    return _reported(run, configurations_of(run.rows, run.manifest.ack))
+
+
+def _reported(run: Run, configurations: list[Configuration]) -> list[Configuration]:
+    main = main_configuration(configurations, run.manifest)
+    if main and is_cost_hidden(run.rows, configurations, main):
+        return [*map(_without_costs, configurations)]
+    return configurations
+
+
 def _without_costs(configuration: Configuration) -> Configuration:
+    busy = [Reason(Code.BUSY_DIFFERENCE)]
     added = {
-        statistic: replace(figure, ci95=None, mark=figure.mark or UNRELIABLE)
+        statistic: figure
+        if figure.mark
+        else replace(figure, ci95=None, mark=UNRELIABLE, reasons=busy)
         for statistic, figure in configuration.added_ms.items()
     }
     return replace(

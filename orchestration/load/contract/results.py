@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self
 import msgspec
 
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
+from orchestration.load.contract.silences import Silence, longest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -113,7 +114,7 @@ class TrialResult:
     connections: int = 0  # how many connections it had when the first of them waited
     # The shortest latency of each operation, warm-up included: what it takes without any queue.
     fastest_ms: dict[str, float] = field(default_factory=dict)
-    silences_ms: dict[str, float] = field(default_factory=dict)  # see `Silences`
+    silences: dict[str, Silence] = field(default_factory=dict)
 
     @property
     def completed(self) -> int:
@@ -177,9 +178,9 @@ class TrialResult:
                 name: min(part.fastest_ms.get(name, math.inf) for part in parts)
                 for name in sorted({name for part in parts for name in part.fastest_ms})
             },
-            silences_ms={
-                name: max(part.silences_ms.get(name, 0.0) for part in parts)
-                for name in sorted({name for part in parts for name in part.silences_ms})
+            silences={
+                name: longest(part.silences.get(name, Silence()) for part in parts)
+                for name in sorted({name for part in parts for name in part.silences})
             },
             pause_ms=_mean_pause_ms(parts),
             has_arrival_times=bool(parts) and all(part.has_arrival_times for part in parts),

@@ -2,6 +2,7 @@
 
 import ast
 import json
+import re
 from pathlib import Path
 from typing import get_args
 
@@ -52,7 +53,9 @@ OF_STATUS = {
 }
 OF_REFUSAL = {
     "operations": of_reads,
-    "samples": lambda row: simulated.trial(1, row["block"], n=2, delay_ms=DELAY_MS, writes=100),
+    "samples": lambda row: simulated.trial(
+        1, row["block"], n=2, delay_ms=DELAY_MS, writes=100, achieved_rate=99.8
+    ),
     "absent": lambda row: row | {"response_ms": {}, "operations": {"write": {"ok": 1_000}}},
     "failures": lambda row: failing(row, 30),
     "generator": lagging,
@@ -111,7 +114,10 @@ def test_every_command_that_judges_latencies_is_tested(commands):
     readers = {
         path.relative_to(SOURCES).parts[0].removesuffix(".py")
         for path in SOURCES.rglob("*.py")
-        if any(name in path.read_text("utf-8") for name in ("configurations_of", "values_of("))
+        if any(
+            name in path.read_text("utf-8")
+            for name in ("configurations_of", "reported_conf", "values_of(")
+        )
     }
     results = commands.all_on(commands.write("new"))
     assert readers - {"saturate", "calibrate"} == results.keys()
@@ -150,6 +156,34 @@ def test_doubtful_figure_passes_nothing_and_is_marked_everywhere(commands, doubt
 def test_incident_that_invalidates_nothing_is_still_reported_everywhere(commands, change, news):
     for name, (code, text) in commands.all_on(commands.write("new", change)).items():
         assert (code, news in text) == (0, True), name
+
+
+def test_difference_that_a_busy_machine_made_is_marked_everywhere(commands):
+    closed = {"rate": None, "users": 16, "n": 2, "delay_ms": (0.0, 1.0)}
+    rows = [simulated.trial(k, b, cost_ms=5.0 + 2 * k, **closed) for b in range(3) for k in (0, 1)]
+    folder = simulated.write_run(commands.root / "writes" / "20250601T120000Z", rows, followers=2)
+    results = commands.all_on(folder, folder)
+    assert "reflect a busy machine" in results["sweep"][1]
+    assert "reflects a busy machine" in results["engines"][1]
+    assert "increases median latency" not in results["engines"][1]
+    assert re.search(r"\+2\.\d\?", results["advise"][1])
+    assert commands.run("advise", folder)[0] == 2
+
+
+def test_workload_that_did_not_wait_is_doubted_everywhere(commands):
+    rows = simulated_custom.sweep({"GET /": Request(commits=0)}, is_log_unchanged=True)
+    folder = simulated_custom.write_run(commands.root / "shop" / "20250601T120000Z", rows)
+    results = commands.all_on(folder, folder) | {"advise": commands.run("advise", folder)}
+    for name, (_, text) in results.items():
+        assert "does not seem to wait for the quorum" in text, name
+
+
+def test_handful_of_requests_meets_no_requirement(commands):
+    rows = simulated.sweep([0, 1], n=2, writes=2)
+    folder = simulated.write_run(commands.root / "writes" / "20250601T120000Z", rows, followers=2)
+    code, text = commands.run("advise", folder, "--require", "mean<10s")
+    assert (code, "too few samples" in text) == (2, True)
+    assert commands.run("compare", folder, folder, "--fail-on-regression")[0] == 2
 
 
 def test_derived_figures_are_not_shown_as_measured_anywhere(commands):

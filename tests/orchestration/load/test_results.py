@@ -24,6 +24,7 @@ from orchestration.load.contract.results import (
     read_trial,
     write_process,
 )
+from orchestration.load.contract.silences import Silence
 
 latencies_ns = st.lists(st.integers(min_value=0, max_value=3_600_000_000_000), max_size=60)
 
@@ -164,6 +165,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         queued=30,
         connections=40,
         fastest_ms={"write": 5.0},
+        silences={"write": Silence(9.0, 8.0)},
     )
     paths = [
         write_process(tmp_path, index, part.to_json()) for index, part in enumerate([first, second])
@@ -174,7 +176,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
     merged = read_trial(tmp_path, 2)
     sent = ((0, 4, 2), (1, 9, 2), (6, 10, 2))
     counts, late = [606, 505, 707, 808, 909], [10.0, 12, 13.0, False]
-    queues = [33, 44, {"write": 2.0}]
+    queues = [33, 44, {"write": 2.0}, {"write": Silence(9.0, 8.0)}]
     assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent, 2.0, *queues]
 
 

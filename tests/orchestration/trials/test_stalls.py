@@ -32,7 +32,7 @@ def result_of(end_s, *, due_s=DUE_S, sent_s=None, names=("write",)):
 
 
 def row_of(*results, machine=IDLE):
-    scenario = to_scenario(sweep_request(quorums="0"), fresh_seed=1)
+    scenario = to_scenario(sweep_request(quorums="0", processes=len(results)), fresh_seed=1)
     observed = Observations(Parity("match"), machine)
     result = TrialResult.merged(results)
     return trial_row(scenario, plan(scenario)[0], result, ClusterInfo("memory"), observed, "")
@@ -72,6 +72,25 @@ def test_stall_shows_in_several_processes():
 def test_overload_is_no_stall(capacity_per_s):
     row = row_of(result_of((1 + np.arange(DUE_S.size)) / capacity_per_s))
     assert (row.status, row.stall_ms) == ("saturated", 0)
+
+
+def test_stall_does_not_excuse_an_overload():
+    end_s = (1 + np.arange(DUE_S.size)) / 230
+    row = row_of(result_of(np.where(end_s > 2, end_s + 1.5, end_s)))
+    assert row.status == "saturated"
+
+
+def test_request_that_is_always_slow_is_no_stall():
+    """One user sends 20 fast requests, and then one with five commits over a long link."""
+    names = ("read",) * 20 + ("write",)
+    end_s = np.cumsum(([0.003] * 20 + [0.506]) * 8)
+    assert row_of(result_of(end_s, due_s=np.r_[0, end_s[:-1]], names=names)).stall_ms == 0
+
+
+def test_stall_shows_although_each_name_is_rare():
+    due_s = np.arange(50) / 10
+    result = result_of(held(due_s + 0.01, 2.0, 1.0), due_s=due_s, names=tuple("abcdefghij"))
+    assert round(row_of(result).stall_ms, -2) == 1_000
 
 
 def test_long_link_is_no_stall_even_if_responses_come_in_waves():

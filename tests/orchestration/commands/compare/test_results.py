@@ -30,6 +30,7 @@ from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_run, response_histogram
 from tests.orchestration.report import simulated, simulated_custom
+from tests.orchestration.report.simulated_custom import Request
 
 
 @pytest.fixture
@@ -123,6 +124,57 @@ def test_large_increase_never_passes_however_noisy_the_runs_are(make, old, later
     comparison = compare(noisy(make, "base", old), noisy(make, "new", later), margin_percent=margin)
     assert exit_code(comparison) == code
     assert comparison.sentence.startswith("NEW may be worse: the mean latency at k=1") == bool(code)
+
+
+def test_reads_of_a_built_in_workload_are_compared_too(make):
+    def with_reads(name, cost_ms):
+        rows = simulated.sweep([1], 5)
+        reads = [simulated.trial(0, row["block"], cost_ms=cost_ms) for row in rows]
+        for index, read in enumerate(reads):
+            operations = rows[index]["operations"] | {"read": read["operations"]["write"]}
+            rows[index] = rows[index] | {"operations": operations}
+        return make(name, rows)
+
+    comparison = compare(with_reads("base", 1.0), with_reads("new", 50.0))
+    assert exit_code(comparison) == 99
+    assert "of `read`" in comparison.sentence
+
+
+@pytest.mark.parametrize(
+    ("old", "later", "code"),
+    [
+        (Request(1, 7), Request(1, 6), 0),  # only BASE has a median, by chance
+        (Request(1, 1), None, 0),
+        (Request(1, 1), Request(2, 1), 0),
+        (Request(1, 1), Request(100, 1), 2),
+        (Request(1, 50), None, 2),
+        (None, Request(1, 0, errors_per_k=("http_500",) * 5), 2),
+        (Request(1, 0, errors_per_k=("http_404",) * 5),) * 2 + (0,),
+    ],
+)
+def test_rare_request_fails_a_gate_only_for_a_reason(make, old, later, code):
+    def run_with(name, request):
+        requests = {"GET /": Request(1, 2_000)} | ({"POST /rare": request} if request else {})
+        return make(name, simulated_custom.sweep(requests, [1]))
+
+    assert exit_code(compare(run_with("base", old), run_with("new", later))) == code
+
+
+def test_large_increase_of_one_request_is_not_excused_by_the_noise_between_trials(make):
+    def run_with(name, works_ms):
+        mixes = ({"GET /": Request(0), "POST /pay": Request(0, 15, ms)} for ms in works_ms)
+        return make(name, [simulated_custom.trial(1, *pair) for pair in enumerate(mixes)])
+
+    assert exit_code(compare(run_with("base", (9, 11)), run_with("new", (14, 17)))) == 2
+
+
+def test_value_that_is_too_high_is_a_ceiling_for_new(make):
+    rows = simulated.sweep([1], 5, delay_ms=(50.0, 60.0))
+    late = {"receive_delay_ms": {"p99": 30.0}}
+    latency = {"mean": 52.0, "p50": 52.0, "p95": 55.0, "p99": 300.0, "max": 310.0}
+    slow_tail = simulated.sweep([1], 5, delay_ms=(50.0, 60.0), response_ms=latency)
+    comparison = compare(make("base", [row | late for row in rows]), make("new", slow_tail))
+    assert [row.name for row in comparison.unconfirmed_increases] == ["p99"]
 
 
 def test_large_fall_of_a_noisy_throughput_does_not_pass(make):

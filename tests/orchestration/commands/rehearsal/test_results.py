@@ -242,6 +242,8 @@ def beside_checked_writes(behavior):
         (STUCK, STUCK, ("similar", 0)),
         (STUCK, Behavior(lost_s=1), ("worse", 99)),
         (storing(), storing(lost=1), ("worse", 99)),
+        (storing(lost=1), storing(lost=50), ("unclear", 2)),
+        (storing(lost=2), storing(lost=3), ("similar", 0)),
         (storing(duplicates=1), storing(), ("better", 0)),
         (Behavior(), storing(lost=1), ("unknown", 2)),
         (storing(), Behavior(), ("unknown", 2)),

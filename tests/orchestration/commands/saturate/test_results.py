@@ -205,7 +205,9 @@ def test_rate_that_most_trials_met_but_not_all_their_requests_is_said_to_miss(fo
     assert result.point.response_ms.p99 > 1_000
     assert "in 2 of 3 trials, but p99 over all trials" in summary.headline
     assert document_of(folder).judgements[0].tone == "doubtful"
-    assert 0 < result.safe_rate(goal().threshold) < result.rate
+    assert 0 < result.safe_rate < result.rate
+    assert "misses the SLO" in summary.sentence
+    assert document_of(folder).table.rows[0][1] == "878?"
 
 
 def test_rate_that_met_it_until_it_was_confirmed_shows_the_latency_of_all_trials(folder):
