@@ -2,9 +2,14 @@
 
 `nox -s tests` runs the default suite, which needs only Python. `nox -s tests_full` runs both. The
 fixtures that a test uses decide where it belongs; docs/testing.md has the rules.
+
+CI divides the tests in another way too. Each test is in exactly one of `PARTS`: every run has the
+part "fixed", and the others take turns.
 """
 
+import inspect
 import os
+import re
 import shutil
 from argparse import SUPPRESS
 from functools import cache
@@ -23,17 +28,65 @@ MARKER_OF_FIXTURE = {
     "xprocess": "extended",
     "leader_url": "extended",
 }
+# The words that name an engine other than the built-in store and PostgreSQL, and its part.
+PART_OF_ENGINE = {
+    "patroni": "patroni",
+    "mariadb": "mariadb",
+    "mysql": "mysql",
+    "semisync": "mysql",
+    "mongodb": "mongodb",
+    "valkey": "valkey",
+    "redis": "valkey",
+    "sentinel": "valkey",
+    "etcd": "etcd_nats",
+    "nats": "etcd_nats",
+}
+# The paths whose extended tests are in another part, whichever engine they use.
+PATHS_OF_PART = {
+    "tools": ("bench", "campaigns", "truth"),
+    # They try one rule in many cases, like a campaign.
+    "searches": (
+        "cluster/test_guarantees.py",
+        "orchestration/commands/drill/test_recovery_bounds.py",
+    ),
+}
+PARTS = ("fixed", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
 
 
 @cache
-def is_in_extended_folder(path):
-    return any(path.is_relative_to(TESTS / folder) for folder in EXTENDED_FOLDERS)
+def is_in(places, path):
+    return any(path.is_relative_to(TESTS / place) for place in places)
 
 
 def is_extended(item):
     if item.get_closest_marker("servers") or item.get_closest_marker("alone"):
         return True
     return bool(item.get_closest_marker("extended")) and not item.get_closest_marker("smoke")
+
+
+@cache
+def literal_servers(function):
+    return re.findall(r'require_server\("(\w+)"\)', inspect.getsource(function))
+
+
+def named_servers(item):
+    """The words in a test's ID, its parameters, and what it or a fixture gives `require_server`."""
+    fixtures = item._fixtureinfo.name2fixturedefs.values()
+    functions = [item.function, *(overrides[-1].func for overrides in fixtures)]
+    literals = [name for function in functions for name in literal_servers(function)]
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    texts = [value for value in parameters if isinstance(value, str)]
+    return {*re.findall(r"[a-z]+", item.nodeid.lower()), *texts, *literals}
+
+
+def part_of(item):
+    for part, paths in PATHS_OF_PART.items():
+        if is_in(paths, item.path) and is_extended(item):
+            return part
+    if not item.get_closest_marker("servers"):
+        return "fixed"
+    names = named_servers(item)
+    return next((part for engine, part in PART_OF_ENGINE.items() if engine in names), "fixed")
 
 
 SUITES = {
@@ -59,6 +112,13 @@ def pytest_addoption(parser, pluginmanager):
         choices=list(SUITES),
         help="run only the tests of this suite; 'servers' are those that start database servers",
     )
+    parser.addoption(
+        "--part",
+        action="append",
+        default=[],
+        choices=PARTS,
+        help="run only the tests of these parts of CI; 'fixed' needs no server but PostgreSQL",
+    )
     parser.addoption("--fail-on-skip", action="store_true", help="fail if any test is skipped")
 
 
@@ -67,9 +127,11 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         for fixture in MARKER_OF_FIXTURE.keys() & set(item.fixturenames):
             item.add_marker(MARKER_OF_FIXTURE[fixture])
-        if is_in_extended_folder(item.path):
+        if is_in(EXTENDED_FOLDERS, item.path):
             item.add_marker("extended")
     filters = [SUITES[name] for name in config.getoption("suite")]
+    if parts := config.getoption("part"):
+        filters.append(lambda item: part_of(item) in parts)
     selected, deselected = [], []
     for item in items:
         (selected if all(includes(item) for includes in filters) else deselected).append(item)
@@ -84,12 +146,14 @@ def pytest_sessionfinish(session):
 
 
 @pytest.fixture(scope="session")
-def require_server():
+def require_server(pytestconfig):
     """Returns the path of an engine's server, or skips the test if the engine is not installed."""
     from orchestration.engines.base.programs import availability  # noqa: PLC0415 - as above
     from orchestration.engines.interface.registry import find  # noqa: PLC0415 - most runs start no server
 
     def require(engine_name):
+        if pytestconfig.getoption("part") == ["fixed"] and engine_name in PART_OF_ENGINE:
+            pytest.fail(f"The fixed part has no {engine_name}. Put that word in the test's name.")
         server = availability(find(engine_name))
         if server.why_not:
             pytest.skip(server.why_not)

@@ -9,7 +9,7 @@ CHECKOUT = ROOT / "locustfiles" / "checkout"
 CLIENTS = {
     "sockets": ("kv", 600, ()),
     "pool": ("postgres", 200, ()),
-    "library": ("mongodb", 400, ()),
+    "mongodb-library": ("mongodb", 400, ()),
     "SqlUser": ("postgres", 300, ("-f", f"{CHECKOUT}.py", "--init", f"{CHECKOUT}.sql")),
     "pgbench": ("postgres", 20, ("--pgbench", "simple-update")),
 }
