@@ -18,15 +18,18 @@ from orchestration.engines.base.delayed_links import DelayedLinks
 from orchestration.engines.base.relay import Link, _process_at
 from orchestration.errors import ClusterError
 from orchestration.system import processes
+from orchestration.system.network import free_ports
 from tests.orchestration.clusters import described
 
 DELAY_MS = (20.0, 30.0)
+# No test lasts this long, so whatever arrives was not delayed.
+ENDLESS_MS = (3_600_000.0, 3_600_000.0)
 
 
 @contextmanager
-def links(folder, followers=2):
+def links(folder, followers=2, delay_ms=DELAY_MS):
     """A relay for as long as the block lasts."""
-    spec, context = described(followers=followers, delay_ms=DELAY_MS, delay_seed=7)
+    spec, context = described(followers=followers, delay_ms=delay_ms, delay_seed=7)
     relay = DelayedLinks(spec, context, folder / "relay.log")
     try:
         yield relay
@@ -57,7 +60,7 @@ def leader(greeting):
 
 
 def test_what_the_leader_sends_is_late_and_in_order(tmp_path):
-    """By no less than the least delay; what followers send is not held back."""
+    """By no less than the least delay, which is drawn once per round trip."""
     with links(tmp_path) as relay, leader(b"") as port:
         at = relay.port_for(1, port)
         with socket.create_connection(("127.0.0.1", at)) as follower:
@@ -69,9 +72,34 @@ def test_what_the_leader_sends_is_late_and_in_order(tmp_path):
                 times_ms.append(1_000 * (time.perf_counter() - began_s))
         assert got == bytes(range(10))
         assert min(times_ms) >= DELAY_MS[0]
-        # The delay applies in one direction, so a response can take less than twice the minimum.
-        assert min(times_ms) < 2 * DELAY_MS[0]
         assert relay.chunks() == [0, 10]
+
+
+def test_what_a_follower_sends_is_not_delayed(tmp_path):
+    with (
+        links(tmp_path, delay_ms=ENDLESS_MS) as relay,
+        socket.create_server(("127.0.0.1", 0)) as server,
+    ):
+        at = relay.port_for(1, server.getsockname()[1])
+        with socket.create_connection(("127.0.0.1", at)) as follower, server.accept()[0] as served:
+            served.settimeout(60)
+            follower.sendall(b"1")
+            assert served.recv(1) == b"1"
+
+
+def test_a_delayed_chunk_is_due_within_the_range_of_its_link(monkeypatch):
+    """The relay's clock stands still, so the result does not depend on a free CPU."""
+    due_s = []
+    monkeypatch.setattr("orchestration.engines.base.relay.sleep_until", due_s.append)
+    clock = SimpleNamespace(perf_counter=lambda: 0.0, sleep=time.sleep)
+    monkeypatch.setattr("orchestration.engines.base.relay.time", clock)
+    (at,) = free_ports(1)
+    link = Link(at, [(0.0, DELAY_MS[0]), (1.0, DELAY_MS[1])], ack_ms=0.0, seed=7)
+    with leader(b"1") as port:
+        link.point(port)
+        with socket.create_connection(("127.0.0.1", at)) as follower:
+            assert follower.recv(1) == b"1"
+    assert DELAY_MS[0] <= 1_000 * due_s[0] <= DELAY_MS[1]
 
 
 def test_a_follower_finds_another_leader_at_the_same_port(tmp_path):
@@ -89,8 +117,8 @@ def test_a_follower_finds_another_leader_at_the_same_port(tmp_path):
 
 def test_a_relay_that_has_exited_is_named(tmp_path):
     """All calls report that, and stopping it is not an error."""
-    with links(tmp_path) as relay:
-        assert 0.0 <= relay.own_ms() < DELAY_MS[0]
+    with links(tmp_path, delay_ms=ENDLESS_MS) as relay:
+        assert relay.own_ms() >= 0.0  # it is measured without the delay
         processes.stop([processes.mark(relay.process.pid)])
         with pytest.raises(ClusterError, match="relay process that delays the links has exited"):
             relay.chunks()
