@@ -3,6 +3,7 @@
 import importlib
 import json
 import os
+import re
 import runpy
 import subprocess
 import sys
@@ -32,7 +33,7 @@ SESSIONS = """
     sweep saturate engines gallery chaos web tests bench truth browser compose lint types coverage
     lock simulate kills failovers catchup soak fuzz verdicts mutants random_mutants comparisons
     example wine power forecasts tests_full drills patroni_drills journeys rehearsals packaging
-    pools platform
+    pools platform docs hosts interruptions members wine_full
 """
 leader_url = conftest.leader_url
 pymongo = fake_pymongo.pymongo
@@ -140,10 +141,11 @@ def test_every_option_is_there_with_its_values(version):
             assert not values or value in parameters[today].type.choices, line
 
 
-def test_every_session_of_nox_is_there():
-    defined = (HERE.parents[1] / "noxfile.py").read_text("utf-8")
-    for name in SESSIONS.split():
-        assert f"def {name}(session" in defined or f'    "{name}": "' in defined, name
+def test_every_session_of_nox_is_there(require_program):
+    """nox itself lists them, so a function that is not registered does not count."""
+    command = [require_program("nox"), "--noxfile", HERE.parents[1] / "noxfile.py", "--list"]
+    listed = re.findall(r"(?m)^[*-] (\w+)", subprocess.check_output(command, text=True))
+    assert [name for name in SESSIONS.split() if name not in listed] == []
 
 
 def test_a_history_of_the_page_on_histories_is_judged():
