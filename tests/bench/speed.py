@@ -120,4 +120,4 @@ def _serve(application: str, folder: Path, **variables: str) -> Iterator[str]:
         yield f"http://{HOST}:{port}"
     finally:
         processes.stop([mark])
-        server.poll()  # collects the exit status
+        server.wait()  # collects the exit status

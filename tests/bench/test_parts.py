@@ -2,19 +2,66 @@
 
 import io
 import re
+from pathlib import Path
 
 import pytest
 from rich.console import Console
 
+from orchestration.engines.interface.registry import ENGINES
 from tests.bench import __main__ as main
 from tests.bench import peers, recorder, turns
 from tests.bench.part import Bench
 from tests.docs.pages import ROOT, table_after
 
-RELEASED_PARTS = (
-    *("start", "speed", "durability", "etcd", "redis", "reads", "failover", "storage", "damage"),
-    *("theory", "generator", "links", "drivers", "recorder", "histories", "saturate", "growth"),
-)
+# Each part, and words that stand above or before its results.
+RELEASED_PARTS = {
+    "start": "Startup",
+    "speed": "In memory",
+    "durability": "sync",
+    "etcd": "relative to etcd",
+    "redis": "relative to Redis",
+    "reads": "Entries replicated per second",
+    "failover": "Time from promotion",
+    "storage": "Commit latency",
+    "damage": "corrupted copies",
+    "theory": "Expected range",
+    "generator": "Writes to a leader",
+    "links": "postgres",
+    "drivers": "Load generator's p50",
+    "recorder": "Largest error",
+    "histories": "Peak memory",
+    "saturate": "relative to wrk",
+    "growth": "connections",
+}
+# The full sizes take minutes for each part.
+SMALL = {
+    "damage.ATTEMPTS": 2,
+    "drivers.ENGINES": {"kv": ENGINES["kv"]},
+    "drivers.WRITE_QUORUMS": (1,),
+    "failover.FEW_KEYS": 10,
+    "failover.MANY_KEYS": 100,
+    "growth.AXES": {
+        "followers": (1, 2),
+        "value_bytes": (16, 256),
+        "connections": (1, 4),
+        "keys": (100, 1_000),
+    },
+    "growth.CHART": Path("growth.png"),
+    "histories.OPERATIONS": 1_000,
+    "predictions.DELAYED_ENGINES": ("postgres",),
+    "predictions.DURATION_FACTOR": 1,
+    "recorder.ACCURACY_SAMPLES": 200_000,
+    "recorder.MEMORY_SAMPLES": recorder.CHUNK,
+    "saturate.CONNECTIONS": (16,),
+    "saturate.FOLLOWERS": 1,
+    "saturate.WRITE_QUORUMS": (1,),
+    # wrk meets its limit even on a busy machine, and the search ends at once.
+    "saturate.MAX_P99_MS": 60_000,
+    "saturate.SLO": "p99 < 1us",
+    "storage.COMMITS": 10,
+    "storage.SPIN_S": 0.1,
+    "turns.LONGEST_REST_S": 0,
+}
 
 
 def run_part(name, folder):
@@ -25,9 +72,19 @@ def run_part(name, folder):
 
 
 @pytest.mark.parametrize("name", RELEASED_PARTS)
-def test_released_part_resolves_to_its_own_measurement(name):
+def test_released_part_prints_its_measurements(
+    name, tmp_path, monkeypatch, require_server, require_program
+):
     assert main.make_parser().parse_args(["--parts", name]).parts == [name]
-    assert main.PARTS[name].measure.__name__ == f"measure_{name}"
+    for program in main.PARTS[name].programs:
+        require_program(program)
+    for engine in main.PARTS[name].engines:
+        require_server(engine)
+    for constant, value in SMALL.items():
+        monkeypatch.setattr(f"tests.bench.{constant}", value)
+    monkeypatch.chdir(tmp_path)  # `growth` writes a chart
+    _heading, *results = run_part(name, tmp_path).splitlines()
+    assert re.search(rf"{RELEASED_PARTS[name]}.*\d", "\n".join(results), re.DOTALL)
 
 
 @pytest.mark.parametrize("names", ["nosuch", "etcd,nosuch", "", "etcd,", "ETCD", "etcd redis"])
