@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
 from orchestration.compat import renamed
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import (
     QUORUM_COMMAND_S,
     PlannedTrial,
@@ -225,3 +226,26 @@ def test_the_expected_duration_includes_each_run_of_the_quorum_command():
     changes = sum(before != after for before, after in pairwise(ks))
     added_s = expected_duration_s(managed) - expected_duration_s(plain)
     assert added_s == pytest.approx(changes * QUORUM_COMMAND_S)
+
+
+def test_quorum_command_needs_an_application_if_clients_choose_k():
+    location = Attached("redis://127.0.0.1:1", quorum_command="true")
+    with pytest.raises(UsageError, match="--set-quorum reconfigures your application"):
+        replace(SCENARIO, cluster=ClusterSpec(engine="redis", location=location, followers=5))
+
+
+def test_own_transactions_have_no_built_in_operations_and_no_known_size():
+    scenario = replace(
+        SCENARIO, workload="custom", custom=CustomWorkload(kind="sql", path="shop.py")
+    )
+    assert written_bytes(scenario) == 0
+    with pytest.raises(UsageError, match="an operation of the built-in workloads"):
+        replace(scenario, thresholds=("p99 of write < 5ms",))
+
+
+def test_application_that_a_quorum_command_reconfigures_is_accepted():
+    location = Attached("redis://127.0.0.1:1", quorum_command="true")
+    cluster = ClusterSpec(engine="redis", location=location, followers=5)
+    custom = CustomWorkload(kind="locust", path="shop.py", host="http://127.0.0.1:2")
+    closed_loop = replace(SCENARIO, rate_per_s=None, users=2)
+    assert replace(closed_loop, workload="custom", custom=custom, cluster=cluster).custom == custom

@@ -66,6 +66,19 @@ def test_estimate_is_what_a_sweep_measured(name, measured_ms):
     assert estimated == pytest.approx(measured_ms, rel=0.1, abs=0.5)
 
 
+def test_more_commits_per_flush_than_sessions_suggest_asynchronous_commits():
+    observed = waits(recorded("random-100"))
+    rarely_flushed = observed._replace(measured_s=len(observed.at_s) / 10)
+
+    def warnings(sessions):
+        activity = Activity(commits_per_s=100.0, sessions=sessions)
+        costs = estimate_costs(rarely_flushed, ["s1", "s2", "s3", "s4"], "fsync", activity)
+        return " ".join(costs.warnings)
+
+    assert "synchronous_commit = off" in warnings(sessions=2)
+    assert "synchronous_commit" not in warnings(sessions=20)
+
+
 def test_stalls_that_all_links_share_are_in_every_estimate():
     """They stopped for 60 ms once a second, which PostgreSQL's own statistics do not show."""
     looks = recorded("stalls-100")
