@@ -228,12 +228,18 @@ def program_of(session: nox.Session, name: str) -> str:
     return program(Path(session.env["VIRTUAL_ENV"] or ""), name)
 
 
-def run(session: nox.Session, *command: str, success_codes: tuple[int, ...] = (0,)) -> None:
+def run(
+    session: nox.Session,
+    *command: str,
+    success_codes: tuple[int, ...] = (0,),
+    env: dict[str, str] | None = None,
+) -> None:
     """Runs a command of the session's environment, with time to clean up after Ctrl-C."""
     name, *arguments = command
     session.run(
         program_of(session, name),
         *arguments,
+        env=env,
         external=True,
         success_codes=success_codes,
         interrupt_timeout=INTERRUPT_TIMEOUT_S,
@@ -330,7 +336,7 @@ def docs(session: nox.Session) -> None:
 
 @nox.session
 def tests_full(session: nox.Session) -> None:
-    """Run all tests, including those on database servers; fail if a server is missing."""
+    """Run the default and the extended suite; fail if a database server is missing."""
     install(session, "dev")
     install_servers(session)
     run(session, "python", "-m", "tests.check_servers")
@@ -525,15 +531,20 @@ def types(session: nox.Session) -> None:
 
 @nox.session
 def coverage(session: nox.Session) -> None:
-    """Measure the branch coverage of the unit tests, excluding subprocesses."""
+    """Measure the branch coverage of the default suite, excluding subprocesses."""
     install(session, "dev")
-    unit = ("tests/kv_app", "tests/orchestration")
-    pytest = ("pytest", "--hypothesis-profile=thorough")
-    run(session, "coverage", "run", "-m", *pytest, *(session.posargs or unit))
-    run(session, "coverage", "report")
+    run(session, "coverage", "erase")
+    # Coverage starts in each process that has this variable. tests/conftest.py ends its spread.
+    measured = {"COVERAGE_PROCESS_START": str(ROOT / "pyproject.toml")}
+    arguments = session.posargs or ("--suite=default", *IN_PARALLEL)
+    run(session, "pytest", "--hypothesis-profile=thorough", *arguments, env=measured)
+    run(session, "coverage", "combine", "--quiet")
+    run(session, "coverage", "report", "--skip-covered")
     if not session.posargs:  # a selection of tests cannot cover all of these modules
         pure = ",".join(PURE_MODULES)
-        run(session, "coverage", "report", f"--include={pure}", "--fail-under=100")
+        run(
+            session, "coverage", "report", f"--include={pure}", "--show-missing", "--fail-under=100"
+        )
 
 
 @nox.session(venv_backend="virtualenv")

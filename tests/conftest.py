@@ -50,6 +50,19 @@ def pytest_collection():
         gc.enable()
 
 
+def pytest_collection_finish():
+    """`nox -s coverage` measures the workers of pytest, but not the processes that tests start."""
+    if os.environ.get("COVERAGE_PROCESS_START", "").endswith("pyproject.toml"):
+        del os.environ["COVERAGE_PROCESS_START"]  # `random_mutants` has other settings, for all
+
+
+def pytest_sessionfinish(session):
+    """A worker that saves its coverage only at its exit can be killed for exiting too slowly."""
+    coverage = sys.modules.get("coverage")
+    if hasattr(session.config, "workerinput") and coverage and coverage.Coverage.current():
+        coverage.Coverage.current().save()
+
+
 @cache
 def _blank_chart():
     from matplotlib.figure import Figure  # noqa: PLC0415 - most tests need no matplotlib
