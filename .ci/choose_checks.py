@@ -1,7 +1,7 @@
 """Prints the long checks for a run of CI: ``choose_checks.py [all]``, in the repository.
 
-All of them together take hours. Those that cover the most changed lines come first, and the others
-take turns in the time that remains. The same commit always gets the same checks.
+They follow the fixed part, and together take hours. Those that cover the most changed lines come
+first, and the others take turns in the time that remains. A commit always gets the same checks.
 """
 
 import os
@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
-MINUTES: Final = 10
+MINUTES: Final = 5
 # Without CI_BASE, the change consists of the commits of so many hours before the last one.
 CHANGE_HOURS: Final = 4
 
@@ -24,6 +24,7 @@ class Check(NamedTuple):
     words: str
 
 
+_ENGINES: Final = "engines/base engines/interface tests/orchestration/engines/test_"
 _MEMO: Final = "commands/advise runbook tests/journeys"
 _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
 _POOLS: Final = "tests/pools pools.md"
@@ -40,8 +41,17 @@ CHECKS: Final = (
     Check("catchup", 3, "kv_app/replication campaigns/catchup"),
     Check("fuzz", 3, "kv_app/api kv_app/server campaigns/fuzz"),
     Check("bench", 4, "tests/bench"),
-    Check("extended_drills", 10, "commands/drill probe.py tests/cluster/drill"),
-    Check("extended_faults", 6, "chaos guarantees engines/base engines/interface test_plugin"),
+    Check("verdicts", 3, "commands/chaos histories/ campaigns/verdicts campaigns/mutations"),
+    Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
+    Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
+    Check("extended:tools", 4, "tests/bench tests/campaigns tests/truth"),
+    Check("extended:searches", 4, "guarantees commands/drill/recovery recovery_bounds"),
+    Check("extended:patroni", 5, f"{_ENGINES} patroni set_quorum quorum_command"),
+    Check("extended:mariadb", 4, f"{_ENGINES} mariadb mysql semisync"),
+    Check("extended:mysql", 5, f"{_ENGINES} mysql semisync"),
+    Check("extended:mongodb", 5, f"{_ENGINES} mongo"),
+    Check("extended:valkey", 5, f"{_ENGINES} valkey redis sentinel background"),
+    Check("extended:etcd_nats", 3, f"{_ENGINES} etcd nats"),
     Check("drills", 3, "commands/drill postgres/probe campaigns/drills"),
     Check("patroni_drills", 4, "commands/drill campaigns/patroni"),
     Check("hosts:test_drills", 7, "commands/drill probe.py tests/hosts"),
@@ -69,7 +79,7 @@ CHECKS: Final = (
     Check("rehearsals:test_faults", 12, _REHEARSAL),
     Check("rehearsals:test_writes", 8, _REHEARSAL),
     Check("members:test_members", 17, _MEMBERS),
-    Check("packaging", 10, "pyproject.toml requirements/ tests/packaging .github"),
+    Check("packaging", 10, "pyproject.toml requirements/ tests/packaging"),
     Check("containers", 10, "Dockerfile compose requirements/"),
     Check("wine_full", 20, "orchestration/system windows- tests/platforms"),
 )
