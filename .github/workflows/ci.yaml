@@ -1,4 +1,5 @@
 # Each step is a nox session or a documented command, so you can repeat it on your machine.
+# This workflow passes actionlint, but has not run on GitHub.
 name: CI
 on:
   push:
@@ -32,6 +33,15 @@ jobs:
         env:
           # Otherwise pipx, and therefore nox, would use the runner's own Python.
           PIPX_DEFAULT_PYTHON: ${{ steps.python.outputs.python-path }}
+  postgres:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      # The tests start their own servers, so they need the programs, not a service container.
+      - run: sudo apt-get update && sudo apt-get install -y postgresql haproxy pgbouncer pgpool2
+      - run: pipx run nox -s tests -- --suite=servers --part=fixed --fail-on-skip
   platforms:
     strategy:
       fail-fast: false

@@ -32,7 +32,7 @@ def test_workflow_is_valid_and_uses_current_actions(require_program, path):
 
 def commands_of(job):
     """Yields each command with each value of the matrix that it uses."""
-    matrix = job["strategy"]["matrix"]
+    matrix = job.get("strategy", {}).get("matrix", {})
     for command in (step["run"] for step in job["steps"] if "run" in step):
         variable = re.search(r"\$\{\{ matrix\.(\w+) \}\}", command)
         if variable is None:
@@ -47,11 +47,14 @@ def test_own_workflow_runs_only_nox_sessions_and_documented_commands():
     # With --json, nox lists only the default sessions.
     listing = subprocess.check_output(["nox", "--list"], cwd=ROOT, text=True)
     nox_commands = {f"pipx run nox -s {name}" for name in re.findall(r"(?m)^[*-] (\w+)", listing)}
-    jobs = yaml.safe_load(OWN_WORKFLOW.read_bytes())["jobs"].values()
-    commands = {command for job in jobs for command in commands_of(job)}
+    jobs = yaml.safe_load(OWN_WORKFLOW.read_bytes())["jobs"]
+    commands = {command for job in jobs.values() for command in commands_of(job)}
     assert "pipx run nox -s platform" in commands
-    assert all("pipx run nox -s tests" in commands_of(job) for job in jobs)
-    pages = (ROOT / "README.md").read_text() + (ROOT / "docs/guides/installation.md").read_text()
+    assert all(
+        "pipx run nox -s tests" in commands_of(jobs[name]) for name in ("linux", "platforms")
+    )
+    names = ("README.md", "docs/guides/installation.md", "docs/testing.md")
+    pages = "".join((ROOT / name).read_text() for name in names)
     assert [command for command in commands - nox_commands if command not in pages] == []
 
 
