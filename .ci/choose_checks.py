@@ -44,7 +44,7 @@ CHECKS: Final = (
     Check("verdicts", 3, "commands/chaos histories/ campaigns/verdicts campaigns/mutations"),
     Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
-    Check("extended:tools", 4, "tests/bench tests/campaigns tests/truth"),
+    Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
     Check("extended:searches", 4, "guarantees commands/drill/recovery recovery_bounds"),
     Check("extended:patroni", 5, f"{_ENGINES} patroni set_quorum quorum_command"),
     Check("extended:mariadb", 4, f"{_ENGINES} mariadb mysql semisync"),
