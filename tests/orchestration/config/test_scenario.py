@@ -239,6 +239,7 @@ def test_own_transactions_have_no_built_in_operations_and_no_known_size():
         SCENARIO, workload="custom", custom=CustomWorkload(kind="sql", path="shop.py")
     )
     assert written_bytes(scenario) == 0
+    assert replace(scenario, thresholds=("p99 < 5ms",)).thresholds
     with pytest.raises(UsageError, match="an operation of the built-in workloads"):
         replace(scenario, thresholds=("p99 of write < 5ms",))
 
