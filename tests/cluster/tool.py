@@ -134,9 +134,9 @@ def run_folder(out: Path) -> Path:
     return manifests[0].parent
 
 
-def rows_of(out: Path) -> list[dict[str, Any]]:
+def rows_of(out: Path, name: str = "trials.jsonl") -> list[dict[str, Any]]:
     """The trials that a run has written down so far."""
-    cells = list(out.glob("*/*/trials.jsonl"))
+    cells = list(out.glob(f"*/*/{name}"))
     if not cells:
         return []
     return [
