@@ -54,6 +54,7 @@ PURE_MODULES = (
     "orchestration/analysis/*.py",
     "orchestration/commands/estimate/results.py",
     "orchestration/commands/rehearsal/search.py",
+    "orchestration/findings/figure.py",
     "orchestration/findings/foreseen.py",
     "orchestration/findings/threshold_results.py",
     "orchestration/histories/edn.py",

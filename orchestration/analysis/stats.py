@@ -53,11 +53,6 @@ class Estimate:
     value: float
     interval: tuple[float, float] | None
 
-    @property
-    def half_width(self) -> float | None:
-        """The value after "±"."""
-        return None if self.interval is None else (self.interval[1] - self.interval[0]) / 2
-
     def not_below(self, least: float) -> Estimate:
         """Return the estimate for a metric that cannot be less than `least`."""
         if self.interval is None:

@@ -10,7 +10,7 @@ from typing import Final
 
 from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
 from orchestration.engines.interface.replica_check import ParityStatus
-from orchestration.runs.reasons import Code, Reason
+from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, TrialStatus
 
 # At most this share of a reported latency may be due to the load generator or to a busy machine.
@@ -328,13 +328,22 @@ def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if evidence.dropped:
         return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})
     if completed < ACCOUNTED_SHARE * offered:
-        return "saturated", Reason(Code.UNFINISHED, {"completed": completed, "offered": offered})
+        return _unfinished(evidence)
     growth = evidence.open_at_end - evidence.open_at_start
     is_growing = evidence.open_at_end > BACKLOG_RATIO * evidence.usually_open + LEAST_BACKLOG
     # The backlog of a stall is no overload, even if the trial ends before the stall does.
     if is_growing and growth - evidence.stalled > (1 - ACCOUNTED_SHARE) * offered:
         return "saturated", Reason(Code.BACKLOG, {"open": evidence.open_at_end, "growth": growth})
     return None
+
+
+def _unfinished(evidence: Evidence) -> tuple[TrialStatus, Reason]:
+    offered, completed = evidence.offered, evidence.completed
+    if completed + evidence.stalled >= ACCOUNTED_SHARE * offered:
+        # When its time is up, pgbench drops the transactions that wait behind the stalled ones.
+        values: dict[str, Value] = {"unfinished": offered - completed, "cause": "stall"}
+        return "invalid", Reason(Code.UNANSWERED, values)
+    return "saturated", Reason(Code.UNFINISHED, {"completed": completed, "offered": offered})
 
 
 def _find_machine(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:

@@ -195,7 +195,7 @@ class LogRecorder:
             queued=self._queued,
             connections=sum(len(thread.free_us) for thread in self._threads),
             fastest_ms=self._fastest_ms,
-            silences=self._silences.by_operation,
+            silences=dict(self._silences.by_operation),
         )
 
     def _begin(self) -> None:

@@ -4,11 +4,10 @@ from typing import Final
 
 from orchestration.analysis.stats import NS_PER_MS, percentiles_ns
 from orchestration.load.contract.results import OperationResult, TrialResult
-from orchestration.load.contract.silences import Silence
+from orchestration.load.contract.silences import SHORTEST_STALL_MS, Silence
 
-SHORTEST_STALL_MS: Final = 250.0
 # A stall is much longer than that request usually takes. Under an overload, or over a long link, a
-# silence is not. The median would not do, because a stall can delay most requests of a trial.
+# silence is not.
 USUAL_PERCENTILE: Final = 25.0
 LATENCY_RATIO: Final = 3.0
 # At a low rate, one slow request is a silence too.
@@ -28,9 +27,11 @@ def longest_stall_ms(result: TrialResult, processes: int) -> float:
     for name, part in result.operations.items():
         if not part.ok:
             continue
-        usual_ms = _percentile_ms(part, "response", USUAL_PERCENTILE)
-        shortest_ms = max(SHORTEST_STALL_MS + own_lag_ms, LATENCY_RATIO * usual_ms)
         own_ms, shared_ms = result.silences.get(name, Silence())
+        usual_ms = _percentile_ms(part, "response", USUAL_PERCENTILE)
+        if own_ms > 1_000 * result.measured_s / 2:  # it can have delayed nearly every request
+            usual_ms = result.fastest_ms.get(name, usual_ms)
+        shortest_ms = max(SHORTEST_STALL_MS + own_lag_ms, LATENCY_RATIO * usual_ms)
         for silence_ms, responses in ((own_ms, part.completed), (shared_ms, total.completed)):
             if silence_ms >= max(shortest_ms, missing_ms / responses):
                 stalls_ms.append(silence_ms)

@@ -76,7 +76,6 @@ def assert_stalls(out, plan, printed, silent_trials):
     stalled = {trial for trial, row in enumerate(rows) if row.get("stall_ms")}
     assert set(plan.stalls) <= stalled <= silent_trials
     for trial, stall in plan.stalls.items():
-        # A stall counts from the start of the request that is answered first after it.
         assert rows[trial]["stall_ms"] > 0.5 * 1_000 * stall.length_s
         assert rows[trial]["stamp"] != "saturated", rows[trial]["reason"]
     assert not plan.stalls.keys() & {row["block"] for row in rows_of(out, "set_aside.jsonl")}

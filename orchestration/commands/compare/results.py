@@ -406,7 +406,10 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         yield "A machine ID is missing, so the machines may differ."
     means = [row.metric for row in comparison.rows if row.is_overall_mean]
     if floors := sorted(metric.floor_percent for metric in means if metric.floor_percent):
-        smallest = span(percent(floor, sign=False) for floor in (floors[0], floors[-1]))
+        smallest = span(
+            percent(floor, sign=False) if floor < HUGE_PERCENT else "over 1,000%"
+            for floor in (floors[0], floors[-1])
+        )
         note = f"The smallest change in mean latency that these runs could confirm is {smallest}."
         if any(metric.floor_source == "assumed" for metric in means):
             note += " To measure the noise of a restart, run `quorumeter calibrate`."
@@ -426,6 +429,7 @@ def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
 
 # From here on, percentages have no decimals.
 WHOLE_PERCENT = 100.0
+HUGE_PERCENT = 1_000.0
 
 
 def percent(value: float, *, sign: bool = True) -> str:

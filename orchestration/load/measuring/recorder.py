@@ -243,7 +243,7 @@ class Recorder:
             queued=self._queued,
             connections=self._connections,
             fastest_ms=dict(self._fastest_ms),
-            silences=self._silences.by_operation,
+            silences=dict(self._silences.by_operation),
         )
 
     def _note_fastest(self) -> None:

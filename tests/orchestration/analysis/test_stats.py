@@ -23,7 +23,7 @@ def test_trials_have_a_student_interval(per_trial):
 def test_one_trial_has_no_interval():
     """A single trial gives a value, but no spread."""
     assert estimate([4.5]) == Estimate(4.5, None)
-    assert estimate([4.5]).half_width is None
+    assert estimate([4.5]).interval is None
     assert estimate([4.5]).shifted(-1) == Estimate(3.5, None)
 
 

@@ -1,5 +1,7 @@
 """A stall is told from an overload, on the requests of a simulated server."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
@@ -46,13 +48,30 @@ def held(times_s, start_s, length_s):
 
 @pytest.mark.parametrize(
     ("start_s", "length_s"),
-    [(2.0, 1.0), (4.3, 1.0), (4.7, 0.3), (3.5, 3.0), (2.2, 4.0), (0.5, 1.0)],
+    [(2.0, 1.0), (4.3, 1.0), (4.7, 0.3), (3.5, 3.0), (2.2, 4.0), (0.5, 1.0), (1.2, 4.5)],
 )
 @pytest.mark.parametrize("latency_s", [0.002, 0.08])
 def test_stall_is_a_result_wherever_it_lies(start_s, length_s, latency_s):
     row = row_of(result_of(held(DUE_S + latency_s, start_s, length_s)))
     assert (row.status, is_distorted(row)) == ("ok", False)
     assert row.stall_ms == pytest.approx(1_000 * length_s, abs=5)
+
+
+def test_stall_has_its_full_length_if_the_newest_request_is_answered_first():
+    end_s = DUE_S + 0.002
+    is_held = held(end_s, 2.0, 1.0) > end_s
+    end_s[is_held] = 3.0 + (3.0 - end_s[is_held]) / 100
+    assert round(row_of(result_of(end_s)).stall_ms, -2) == 1_000
+
+
+def test_requests_that_a_stall_left_unsent_make_a_lower_bound_but_no_overload():
+    """pgbench has few clients, and does not send its backlog."""
+    due_s = DUE_S[DUE_S < 4.05]
+    sent = result_of(held(due_s + 0.002, 4.0, 2.0), due_s=due_s)
+    unsent = DUE_S.size - due_s.size
+    row = row_of(replace(sent, offered=sent.offered + unsent, unfinished=unsent))
+    assert (row.status, row.reason_code, is_distorted(row)) == ("invalid", "unanswered", False)
+    assert "stall" in row.cause.remedy
 
 
 def test_stall_of_the_writes_shows_although_reads_continue():
