@@ -27,6 +27,7 @@ class Check(NamedTuple):
 _ENGINES: Final = "engines/base engines/interface tests/orchestration/engines/test_"
 _MEMO: Final = "commands/advise runbook tests/journeys"
 _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
+_STATISTICS: Final = "analysis/percentiles analysis/changes findings/pooled findings/simulations"
 _POOLS: Final = "tests/pools pools.md"
 _REHEARSAL: Final = "rehears pooled_app base/dump"
 CHECKS: Final = (
@@ -45,7 +46,7 @@ CHECKS: Final = (
     Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
-    Check("extended:searches", 4, "guarantees commands/drill/recovery recovery_bounds"),
+    Check("extended:searches", 5, f"{_STATISTICS} guarantees drill/recovery recovery_bounds"),
     Check("extended:patroni", 5, f"{_ENGINES} patroni set_quorum quorum_command"),
     Check("extended:mariadb", 4, f"{_ENGINES} mariadb mysql semisync"),
     Check("extended:mysql", 5, f"{_ENGINES} mysql semisync"),

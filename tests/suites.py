@@ -48,6 +48,7 @@ PATHS_OF_PART = {
     "searches": (
         "cluster/test_guarantees.py",
         "orchestration/commands/drill/test_recovery_bounds.py",
+        "orchestration/findings/test_simulations.py",
     ),
 }
 PARTS = ("fixed", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))

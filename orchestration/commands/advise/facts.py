@@ -91,11 +91,12 @@ def facts_of(option: Option, advice: Advice) -> Facts:
         (other.latency for other in advice.options_of(option.engine) if other.latency), None
     )
     workload = advice.workloads.get(option.engine)
+    noun = workload.noun if workload else "request"
     return Facts(
         is_measured=bool(option.latency or option.estimated or option.drills),
         is_cost_known=is_cost_known(option, advice),
         latencies=latencies_of(swept, advice.requests.get(option.engine, "")),
-        failure=failure_in_words(swept, workload.noun if workload else "request") if swept else "",
+        failure=failure_in_words(swept, noun) if swept else "",
         has_new_failures=bool(
             swept and baseline and often_failing(swept) - often_failing(baseline)
         ),

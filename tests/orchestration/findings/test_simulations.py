@@ -1,4 +1,7 @@
-"""How often intervals cover the truth, and how often a comparison passes."""
+"""How often intervals cover the truth, and how often a comparison passes.
+
+A coverage has a standard error of 0.7% over 1,000 sweeps, so fewer could not show that it is 92%.
+"""
 
 from functools import partial
 
@@ -12,12 +15,12 @@ pytestmark = pytest.mark.extended
 
 @pytest.mark.parametrize("draw", [link_delays, long_tail])
 def test_intervals_of_steady_latencies_cover_the_truth(draw):
-    covered = simulations.coverage(draw, trials=5, sweeps=500)
+    covered = simulations.coverage(draw, trials=5, sweeps=1_000)
     assert all(92 <= percent <= 99 for percent in covered.values()), covered
 
 
 def test_intervals_of_added_latencies_cover_the_truth():
-    covered = simulations.coverage_of_added(trials=5, sweeps=300)
+    covered = simulations.coverage_of_added(trials=5, sweeps=1_000)
     assert all(92 <= percent <= 99 for percent in covered.values()), covered
 
 

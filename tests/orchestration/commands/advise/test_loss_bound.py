@@ -33,7 +33,7 @@ FIVE = ("crash", "isolate", "pause", "wipe", "long-isolate")
 
 def failovers(fault, total, losing=0, **changes):
     return [
-        lost_leader(number, fault=fault, lost=["once-a"] * (number < losing), **changes)
+        lost_leader(number, fault=fault, lost=["once-a"] if number < losing else [], **changes)
         for number in range(total)
     ]
 
