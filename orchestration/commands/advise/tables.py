@@ -129,7 +129,7 @@ def _evidence(advice: Advice) -> Table:
                 _chaos_heading("failovers with\ndata loss", advice),
                 [*map(losing_failovers, options)],
             ),
-            _loss_bounds(options),
+            Column("risk in\nworst fault", [*map(_loss_bound, options)], rank=2),
             Column("forced\npromotions", [*map(_forced, options)], rank=2),
         ]
     if advice.conditions.requirements or advice.rate_needed:
@@ -148,6 +148,7 @@ def _failovers(advice: Advice) -> Table:
         columns += [
             words(_chaos_heading("writes lost", advice), [*map(_writes_lost, options)]),
             words(_chaos_heading("write downtime", advice), [*map(_downtime, options)]),
+            words("worst fault", [*map(_worst_fault, options)]),
         ]
     nouns = {recorded_engine(option.engine).follower_noun for option in options}
     followers = plural(nouns.pop()) if len(nouns) == 1 else "followers"
@@ -262,16 +263,13 @@ def losing_failovers(option: Option) -> str:
     return failovers_with_loss(option.outcome) if option.outcome else NOT_TESTED
 
 
-def _loss_bounds(options: Sequence[Option]) -> Column:
-    texts, short = [], []
-    for option in options:
-        text = fault = ""
-        if bound := option.loss_bound:
-            text = f"≤ {share(bound.most)}"
-            fault = fault_name(bound.fault, recorded_engine(option.engine))
-        texts.append(f"{text} ({fault})" if text else ABSENT)
-        short.append(text or ABSENT)
-    return Column("risk in\nworst fault", texts, short=short, rank=2)
+def _loss_bound(option: Option) -> str:
+    return f"≤ {share(option.loss_bound.most)}" if option.loss_bound else ABSENT
+
+
+def _worst_fault(option: Option) -> str:
+    bound = option.loss_bound
+    return fault_name(bound.fault, recorded_engine(option.engine)) if bound else ABSENT
 
 
 def _writes_lost(option: Option) -> str:

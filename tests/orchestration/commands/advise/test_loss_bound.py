@@ -9,7 +9,7 @@ import pytest
 
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.advise.decision import Status, decide
-from orchestration.commands.advise.report import document
+from orchestration.commands.advise.report import document, memo_text
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos import report as chaos_report
@@ -90,7 +90,8 @@ def test_console_of_chaos_says_that_the_risk_is_that_of_the_worst_type():
 
 def test_table_and_chart_of_the_advice_name_the_worst_type():
     page = document(advice_on(with_zone_losses()), "")
-    assert {"2 of 57", "≤ 28% (zone failure)"} <= {*page.table.rows[1]}
+    assert {"2 of 57", "≤ 28%"} <= {*page.table.rows[1]}
+    assert "| zone failure |" in memo_text(page)
     labels = [text.get_text() for text in page.chart.draw().axes[1].texts]
     assert "2 of 57\nworst fault ≤ 28%" in labels
 
