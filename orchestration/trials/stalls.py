@@ -17,7 +17,7 @@ LEAST_MISSED_RESPONSES: Final = 5
 def longest_stall_ms(result: TrialResult, processes: int) -> float:
     """Return the length of the longest stall, of all requests or of one operation; 0 if none."""
     total = OperationResult.merged(result.operations.values())
-    if not total.ok:
+    if not (total.ok and result.silences):
         return 0.0
     # While the load generator itself is held up, it receives no response either.
     own_lag_ms = max(_percentile_ms(total, "send_delay", 99.0), result.generator_lag_ms)
