@@ -538,15 +538,7 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
     warnings = [*map(Caution, comparison.warnings)]
-    warnings += cautions(
-        (result.engine, figures.get(name))
-        for result in measured
-        for figures, name in (
-            (result.configuration.shown_ms, "p50"),
-            (result.configuration.shown_ms, "p99"),
-            (result.configuration.added_ms, "p50"),
-        )
-    )
+    warnings += cautions(pair for result in measured for pair in _shown_figures(result))
     at_largest_k = {result.engine: result for result in measured}.values()
     is_valid = not comparison.warnings and all(result.median for result in measured)
     added = (result.configuration.added_ms.get("p50") for result in measured)
@@ -605,6 +597,14 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
         ],
         footnote=footnote,
     )
+
+
+def _shown_figures(result: Measured) -> Iterator[tuple[str, Latency | None]]:
+    configuration = result.configuration
+    yield result.engine, configuration.shown_ms.get("p50")
+    yield result.engine, configuration.added_ms.get("p50")
+    if result.median:  # the main table has only medians, which this doubt does not concern
+        yield f"{result.engine} (p99)", configuration.shown_ms.get("p99")
 
 
 def _medians(measured: Sequence[Measured]) -> list[Column]:

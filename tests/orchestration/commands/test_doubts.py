@@ -158,6 +158,13 @@ def test_incident_that_invalidates_nothing_is_still_reported_everywhere(commands
         assert (code, news in text) == (0, True), name
 
 
+def test_doubt_about_p99_is_not_laid_to_the_medians_of_engines(commands):
+    folder = commands.write("new", lambda row: row | {"receive_delay_ms": {"p99": 30.0}})
+    assert (
+        "* kv (2) (p99): the measured latency is too high" in commands.all_on(folder)["engines"][1]
+    )
+
+
 def test_difference_that_a_busy_machine_made_is_marked_everywhere(commands):
     closed = {"rate": None, "users": 16, "n": 2, "delay_ms": (0.0, 1.0)}
     rows = [simulated.trial(k, b, cost_ms=5.0 + 2 * k, **closed) for b in range(3) for k in (0, 1)]
