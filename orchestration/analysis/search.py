@@ -205,6 +205,7 @@ def _rung_to_try(
     elif rung is not None:
         # At most one doubling: far above the store's limit, the load generator runs out of CPU.
         next_rung = rung + (search.doubling if guess is None else min(step, search.doubling))
+        next_rung = next_rung if guess is None else max(next_rung, guess)
     elif above is not None:
         next_rung = above - step
     else:

@@ -102,16 +102,17 @@ rate = Option(
     "--rate",
     "rate_per_s",
     type=RATE,
-    help="Requests per second (open loop). They are sent on schedule, whether or not earlier "
-    f"requests have completed. Default: {exact(request.DEFAULT_RATE_PER_S)}, or less if a pilot "
-    "finds that too high.",
+    help="Requests per second, or tasks of a locustfile (open loop). They start on schedule, "
+    "whether or not earlier ones have completed. "
+    f"Default: {exact(request.DEFAULT_RATE_PER_S)}, or less if a pilot finds that too high. An "
+    "ordinary locustfile has no default rate.",
 )
 users = Option(
     "--users",
     "-u",
     type=Parsed("N", limits.USERS.parse),
     help="Run N users instead of a fixed rate (closed loop). Each waits for a response before it "
-    "sends the next request.",
+    "sends the next request. With --rate and an ordinary locustfile, N users take the tasks.",
 )
 trials = Option(
     "--trials",
@@ -161,6 +162,7 @@ def _load_option(setting: Field[Any]) -> Option:
 
 
 LOAD_SETTINGS = tuple(map(_load_option, fields(LoadSettings)))
+arrivals = next(_load_option(each) for each in fields(LoadSettings) if each.name == "arrivals")
 
 locustfile = Option(
     "--locustfile",

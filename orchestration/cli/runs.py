@@ -200,7 +200,8 @@ def calibrate(
                 "--writes-per-s",
                 type=options.RATE,
                 help="Write rate of your application, used to calculate the number of lost writes. "
-                "If there is a `saturate` run, k must also sustain this rate.",
+                "With your own workload or a `saturate` run, k must also sustain this rate, in "
+                "that workload's tasks or requests per second.",
             ),
             Option(
                 "--leader-failures-per-year",

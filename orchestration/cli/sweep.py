@@ -226,6 +226,9 @@ def parse_precision(text: str, name: str) -> float:
         'quorumeter saturate --engine postgres --followers 2 --slo "p99 < 20ms"': (
             "Measure a local PostgreSQL cluster with two standbys."
         ),
+        "quorumeter saturate -f locustfile.py -H http://app --attach postgresql://db --k 0,1": (
+            "Measure a running application at each k of its database."
+        ),
     },
     usual=(
         "--slo",
@@ -237,6 +240,8 @@ def parse_precision(text: str, name: str) -> float:
         "--engine",
         "--attach",
         "--locustfile",
+        "--host",
+        "--app",
         "--dry-run",
     ),
     groups={
@@ -244,16 +249,16 @@ def parse_precision(text: str, name: str) -> float:
             Option(
                 "--slo",
                 "objective",
-                default="p99 < 200ms",
                 metavar="TEXT",
                 help="Latency limit that a rate must meet. It is an upper bound on mean, p50, p95, "
-                "p99 or max. Default: 'p99 < 200ms'.",
+                "p99 or max. Default: 'p99 < 200ms', or 'p95 < 1s' for an ordinary locustfile.",
             ),
             Option(
                 "--start",
                 "rate_per_s",
                 type=options.RATE,
-                help="First rate to try, in requests per second. Default: 1000.",
+                help="First rate to try, in requests per second. Default: 1000, or 10 tasks per "
+                "second for an ordinary locustfile.",
             ),
             Option(
                 "--precision",
@@ -281,7 +286,18 @@ def parse_precision(text: str, name: str) -> float:
             options.warmup,
             options.seed,
         ),
-        "Your own workload": options.OWN_WORKLOAD,
+        "Your own workload": (
+            *options.OWN_WORKLOAD,
+            options.app,
+            Option(
+                "--users",
+                "-u",
+                type=options.users.type,
+                help="Number of users that take the tasks of an ordinary locustfile. Default: as "
+                "many as each rate needs.",
+            ),
+            options.arrivals,
+        ),
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Load generator": LOAD_GENERATOR,
         "Output": OUTPUT,
@@ -289,7 +305,7 @@ def parse_precision(text: str, name: str) -> float:
 )
 @cluster_options.with_cluster
 def saturate(
-    objective: str,
+    objective: str | None,
     precision: float,
     confirm: int,
     *,

@@ -243,7 +243,7 @@ def of_sweep(run: Run) -> RunConditions:
             conditions,
             operation=None if row.is_custom else row.operation,
             rate_per_s=series(value_text("rate_per_s", rate) for rate in rates) or "none",
-            users=value_text("users", row.users),
+            users=value_text("users", row.users or manifest.scenario.get("users")),
             duration_s=value_text("duration_s", row.duration_s or None),
             warmup_s=value_text("warmup_s", row.warmup_s),
         )

@@ -31,8 +31,8 @@ class CustomWorkload:
     """A user's workload, as the manifest stores it.
 
     Attributes:
-        kind: ``locust`` for plain Locust users, which form a closed loop; ``key-value`` for
-            ``KvUser``; ``sql`` for ``SqlUser``; ``pgbench`` for scripts of pgbench.
+        kind: ``locust`` for plain Locust users; ``key-value`` for ``KvUser``;
+            ``sql`` for ``SqlUser``; ``pgbench`` for scripts of pgbench.
         path: the absolute path of the file, or the name of a script that is built into pgbench. Of
             several scripts it is the first. For Locust it can also be a folder, or several paths
             with commas between them.

@@ -111,12 +111,6 @@ class SweepRequest:
                 "--rate cannot be used with --workload seed, which runs a fixed number of clients "
                 "(closed loop). Pass --users instead."
             )
-        if self.rate_per_s is not None and self.users is not None:
-            raise UsageError(
-                "--rate and --users cannot be combined: --rate sends requests on a schedule (open "
-                "loop), and --users runs clients that wait for each response (closed loop). Pass "
-                "only one of them."
-            )
 
     def over(self, base: Self) -> Self:
         """This request, completed by ``base``, but not by settings that it excludes.
@@ -148,7 +142,8 @@ class SweepRequest:
             base = replace(base, workload=None)
         if self.cluster.attach_url is not None:
             base = replace(base, custom=replace(base.custom, init_file=None))
-        ignored = _ignored(self.workload or "mixed", is_closed=self.users is not None)
+        is_closed = self.rate_per_s is None and self.users is not None
+        ignored = _ignored(self.workload or "mixed", is_closed=is_closed)
         base = replace(base, load=_without(base.load, ignored))
         if self.workers is not None or self.expected_workers is not None:
             base = replace(base, processes=None)
@@ -161,7 +156,8 @@ class SweepRequest:
             kind: of the user's own workload, once its file has been read.
         """
         workload: Workload = "custom" if self.custom.option else self.workload or "writes"
-        ignored = _ignored(workload, is_closed=self.users is not None or kind == "locust")
+        is_closed = self.rate_per_s is None and (self.users is not None or kind == "locust")
+        ignored = _ignored(workload, is_closed=is_closed)
         if kind not in {None, "key-value"}:
             reason = "your workload chooses its own data and requests"
             ignored |= dict.fromkeys(limits.LOAD.keys() - {"arrivals"}, reason)
@@ -346,9 +342,11 @@ def _with_defaults_of(custom: CustomWorkload, request: SweepRequest) -> SweepReq
         defaults = replace(
             defaults, users=LOCUST_USERS, warmup_s=LOCUST_WARMUP_S, duration_s=LOCUST_DURATION_S
         )
-    elif custom.kind == "pgbench":
-        defaults = replace(defaults, load={"arrivals": "poisson"})
-    return request.over(defaults)
+    request = request.over(defaults)
+    # Evenly spaced arrivals would hide the queues at a workload's locks.
+    if request.rate_per_s is not None or request.users is None or custom.kind == "pgbench":
+        return replace(request, load={"arrivals": "poisson", **request.load})
+    return request
 
 
 def usual_settings(

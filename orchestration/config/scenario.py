@@ -60,7 +60,8 @@ class Scenario(LoadSettings):
         warmup_s: discarded at the start of each trial.
         duration_s: the measured window; None ends a trial by ``total_requests`` alone.
         rate_per_s: arrivals per second of an open loop; None for a closed loop.
-        users: clients of a closed loop, back to back; None for an open loop.
+        users: clients of a closed loop, back to back. In an open loop it is None, unless it fixes
+            the number of plain Locust users that take the tasks.
         total_requests: requests after which a trial ends; None ends it by ``duration_s``.
         record_count: number of distinct keys; None uses the workload's default.
         value_bytes: smallest and largest size of a value; None uses the workload's default.
@@ -116,6 +117,7 @@ class Scenario(LoadSettings):
             )
         self._check_custom()
         self._check_thresholds()
+        self._check_loop()
         self._check_load()
         self._check_quick()
 
@@ -137,14 +139,7 @@ class Scenario(LoadSettings):
                 f"--quick cannot be used with {custom.name}, because it assumes that each request "
                 "waits for the quorum exactly once. Omit --quick."
             )
-        if custom.kind != "locust":
-            return
-        if self.rate_per_s is not None:
-            raise UsageError(
-                f"--rate cannot be used with {custom.name}, whose users each wait for a response "
-                "before they send the next request (closed loop). Pass --users instead."
-            )
-        if not has_command:
+        if custom.kind == "locust" and not has_command:
             custom.check_quorum_applies(engine)
 
     def _check_thresholds(self) -> None:
@@ -172,9 +167,22 @@ class Scenario(LoadSettings):
                     f"{series(sorted(self.shares), 'or')}, or choose another workload."
                 )
 
-    def _check_load(self) -> None:
-        if (self.rate_per_s is None) == (self.users is None):
+    def _check_loop(self) -> None:
+        if self.rate_per_s is None and self.users is None:
             raise UsageError("Pass either --rate (open loop) or --users (closed loop).")
+        if self.rate_per_s is not None and self.users is not None and not self.has_plain_users:
+            raise UsageError(
+                "--users cannot be combined with a rate, except for the plain users of a "
+                "locustfile. A rate sends requests on a schedule (open loop), and --users runs "
+                "clients that wait for each response (closed loop). Pass only one of them."
+            )
+        if self.schedules_tasks and self.total_requests is not None:
+            raise UsageError(
+                "total_requests cannot limit a locustfile that runs at a fixed rate, because that "
+                "rate counts tasks. Remove it from the scenario file, and pass --duration."
+            )
+
+    def _check_load(self) -> None:
         if self.rate_per_s is not None:
             limits.RATE.check(self.rate_per_s, "--rate")
         if self.users is not None:
@@ -251,6 +259,15 @@ class Scenario(LoadSettings):
         return self.custom is not None and self.custom.kind == "locust"
 
     @property
+    def schedules_tasks(self) -> bool:
+        """Whether plain Locust users take their tasks from a schedule."""
+        return self.has_plain_users and self.rate_per_s is not None
+
+    @property
+    def rate_unit(self) -> str:
+        return "tasks/s" if self.has_plain_users else "requests/s"
+
+    @property
     def uses_locust(self) -> bool:
         return self.custom is None or self.custom.kind != "pgbench"
 
@@ -295,6 +312,7 @@ class PlannedTrial:
         duration_s: the measured window; None for the scenario's.
         pilot_step: its number among the trials of the pilot, from 1; 0 for other trials.
         key_prefix: what an existing cluster requires before the keys of its load.
+        users, warmup_s: what scheduled tasks need; None for the scenario's.
     """
 
     block: int
@@ -306,6 +324,8 @@ class PlannedTrial:
     duration_s: float | None = None
     pilot_step: int = 0
     key_prefix: str = ""
+    users: int | None = None
+    warmup_s: float | None = None
 
     @property
     def folder(self) -> str:

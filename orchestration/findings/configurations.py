@@ -18,6 +18,7 @@ from orchestration.analysis import stats
 from orchestration.analysis.stats import FIGURES, STATISTICS, Estimate, estimate
 from orchestration.engines.interface.replica_check import ParityStatus
 from orchestration.findings.figure import Figure
+from orchestration.findings.keeping_up import KeptUp, kept_up
 from orchestration.findings.latencies import added_figure, latency_figure, pairs_of
 from orchestration.findings.notes import Note, notes_on
 from orchestration.findings.pooled import Quantity, pooled
@@ -32,6 +33,7 @@ from orchestration.findings.validity import (
     with_headline,
     worst_status,
 )
+from orchestration.load.contract.tasks import Tasks, merged_tasks
 from orchestration.runs.records import (
     ConfigurationKey,
     TrialLatency,
@@ -85,6 +87,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
         cost_ms: the latency that this k adds to a request of a custom workload, if it is known.
         too_few_for: the statistics for which the trials had too few of these requests.
         shown_ms, added_ms, shown_cost_ms: as in a configuration.
+        unqueued_cost_ms: only if scheduled tasks overloaded this k: what it adds to the fastest of
+            these requests.
     """
 
     ok: int
@@ -95,10 +99,18 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     shown_ms: dict[str, Figure] = {}
     added_ms: dict[str, Figure] = {}
     shown_cost_ms: Figure | None = None
+    unqueued_cost_ms: float | None = None
 
     @property
     def is_handful(self) -> bool:
         return self.ok < HANDFUL
+
+    @property
+    def slowdown_ms(self) -> float | None:
+        """What ranks the requests by how much k slows them."""
+        if self.unqueued_cost_ms is not None:
+            return self.unqueued_cost_ms
+        return self.shown_cost_ms.value if self.shown_cost_ms else None
 
 
 class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -160,6 +172,9 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
         shown_cost_ms: the ``mean`` of ``added_ms``.
         measured_s: the measured time of all trials.
         stalls_ms: the longest stall of each trial that had one.
+        kept_up: only for a custom workload: ``yes`` if it kept up with the load, ``no`` if most
+            trials were saturated, ``doubtful`` if some were or their backlog grew, or ``unknown``.
+        tasks: as in a trial, but summed over the trials.
     """
 
     scenario: str
@@ -198,6 +213,8 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     shown_cost_ms: Figure | None = None
     measured_s: float = 0.0
     stalls_ms: list[float] = []
+    kept_up: KeptUp = "unknown"
+    tasks: Tasks | None = None
 
     @property
     def key(self) -> ConfigurationKey:
@@ -306,6 +323,8 @@ def _summarize_trials(
         shown_cost_ms=added.get("mean"),
         measured_s=sum(row.measured_s or row.duration_s for row in trials),
         stalls_ms=[row.stall_ms for row in trials if row.stall_ms],
+        kept_up=kept_up(trials) if first.is_custom else "unknown",
+        tasks=merged_tasks([row.tasks for row in trials if row.tasks]),
     )
 
 
@@ -382,7 +401,19 @@ def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) 
         added_ms=added,
         shown_cost_ms=added.get("mean"),
         too_few_for=tuple(name for name in STATISTICS if not has_enough_samples(rows, name)),
+        unqueued_cost_ms=_unqueued_cost_ms(rows, base, name) if added else None,
     )
+
+
+def _unqueued_cost_ms(
+    trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str
+) -> float | None:
+    """In an overload all requests wait in the same queue, so only the fastest show its cause."""
+    new_ms, old_ms = (
+        [row.fastest_ms[name] for row in rows if name in row.fastest_ms] for rows in (trials, base)
+    )
+    is_overloaded = any(row.status == "saturated" for row in trials)
+    return min(new_ms) - min(old_ms) if is_overloaded and new_ms and old_ms else None
 
 
 def throughput_change(

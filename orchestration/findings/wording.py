@@ -52,7 +52,7 @@ def ack_meaning(ack: str, engine: str) -> str:
 def load(row: TrialRow, noun: str = "request") -> str:
     """Return how the load was offered: "100 requests/s"."""
     if row.rate is not None:
-        return f"{exact(row.rate)} {plural(noun)}/s"
+        return f"{exact(row.rate)} {plural('task' if row.tasks else noun)}/s"
     if row.users is not None:
         return f"{count(row.users, 'client')} (closed loop)"
     return "closed loop"
@@ -74,6 +74,12 @@ def request_noun(manifest: Manifest) -> str:
     """Return what one timed unit of a workload is called: "request" or "transaction"."""
     custom = manifest.custom
     return "transaction" if custom and custom.kind in {"sql", "pgbench"} else "request"
+
+
+def rate_noun(manifest: Manifest) -> str:
+    """Return what the rate of an open loop counts."""
+    custom = manifest.custom
+    return "task" if custom and custom.kind == "locust" else request_noun(manifest)
 
 
 def piloted_options(manifest: Manifest) -> dict[str, str]:

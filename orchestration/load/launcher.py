@@ -43,6 +43,7 @@ from orchestration.load.integration.coordination import USAGE_EXIT_CODE
 from orchestration.load.integration.observer_hooks import ObserverHooks
 from orchestration.load.integration.options import SETTINGS
 from orchestration.load.integration.source_lines import describe
+from orchestration.load.integration.task_hooks import why_unschedulable
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -155,7 +156,8 @@ class Launch:
             if tags
         ]
         classes = _dispatch(environment, options.num_users, options.host)
-        return Locustfile(kind, tuple(files), options.host or "", classes, tuple(notes))
+        obstacle = why_unschedulable(environment.user_classes) if kind == "locust" else ""
+        return Locustfile(kind, tuple(files), options.host or "", classes, tuple(notes), obstacle)
 
     def _answer(self, inspection: Inspection) -> None:
         Path(self._answer_path).write_bytes(msgspec.json.encode(inspection))
@@ -187,7 +189,9 @@ def _dispatch(environment: Environment, users: int, host: str | None) -> tuple[U
     dispatcher.new_dispatch(users, spawn_rate=users)
     counts = next(dispatcher)["local"]
     return tuple(
-        UserClass(user.__name__, counts[user.__name__], _host_of(user, host))
+        UserClass(
+            user.__name__, counts[user.__name__], _host_of(user, host), bool(user.fixed_count)
+        )
         for user in environment.user_classes
     )
 

@@ -1,5 +1,6 @@
 """The failed requests and the stalls of a run, which every report on that run mentions."""
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -8,6 +9,7 @@ from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.waiting import doubt_about_wait
+from orchestration.load.contract.tasks import merged_tasks
 from orchestration.report import sections
 from orchestration.report.document import Caution
 from orchestration.report.markup import code, literal
@@ -19,6 +21,7 @@ MOST_NAMED: Final = 3
 NAME_CHARACTERS: Final = 60
 # Older versions recorded no stalls. They show as a p99 of this many times the uncorrected p99.
 STALL_RATIO: Final = 2.0
+MIX_TOLERANCE: Final = 0.05
 
 
 def incidents(run: Run, configurations: Sequence[Configuration], name: str = "") -> list[Caution]:
@@ -35,6 +38,27 @@ def wait_doubts(run: Run, name: str) -> list[Caution]:
     return (
         [Caution(f"{literal(name)}: {wording.WAIT_DOUBTS[doubt].capitalize()}.")] if doubt else []
     )
+
+
+def mix_warnings(run: Run) -> Iterator[Caution]:
+    """Warn if response times, and not only pauses, decide the mix of classes in plain Locust."""
+    usable = [row for row in run.rows if row.tasks and row.status != "saturated"]
+    base_k = min((row.k for row in usable), default=0)
+    tasks = merged_tasks([row.tasks for row in usable if row.tasks and row.k == base_k])
+    if tasks is None or not tasks.total or not (pace := sum(tasks.plain_pace.values())):
+        return
+    shares = {
+        name: (due / tasks.total, tasks.plain_pace.get(name, 0.0) / pace)
+        for name, due in tasks.due.items()
+    }
+    name = max(shares, key=lambda name: shares[name][0] - shares[name][1])
+    ours, plain = shares[name]
+    if ours - plain > max(MIX_TOLERANCE, 1.5 / math.sqrt(tasks.total)):  # 3 standard deviations
+        yield Caution(
+            f"{literal(name)} ran {ours:.0%} of the tasks. In plain Locust it would run "
+            f"{plain:.0%} at k={base_k}, because slow responses hold its users back.",
+            "To change the mix, change the weights of the user classes.",
+        )
 
 
 def failure_in_words(configuration: Configuration, noun: str) -> str:

@@ -50,7 +50,7 @@ LABELS: Final[Mapping[str, tuple[str, str]]] = {
     "started_at": ("started", ""),
     "total_requests": ("requests per trial", ""),
     "trials": ("trials per configuration", ""),
-    "users": ("clients (closed loop)", ""),
+    "users": ("clients", ""),
     "value_bytes": ("value size", "bytes"),
     "warmup_s": ("warm-up", "s"),
     "workload_digest": ("contents of the workload file", ""),

@@ -73,21 +73,11 @@ class Benchmark:
     announcement: str = ""
 
 
-def resolve(request: SweepRequest, *, fresh_seed: int, needs_rate: bool = False) -> Scenario:
-    """Return the scenario of a request. An existing cluster is asked for its followers.
-
-    Args:
-        needs_rate: whether the command varies the rate, which a closed loop does not have.
-    """
+def resolve(request: SweepRequest, *, fresh_seed: int) -> Scenario:
+    """Return the scenario of a request. An existing cluster is asked for its followers."""
     workload, cluster = custom.read_workload(request)
     request = replace(request, cluster=cluster)
     if workload is not None:
-        if needs_rate and workload.kind == "locust":
-            raise UsageError(
-                f"This command varies the request rate, but the users of {workload.name} form a "
-                "closed loop, which has no rate to set. Use sweep with --users, or describe the "
-                "workload with SqlUser, KvUser or --pgbench."
-            )
         request, warnings = request.without_unused(workload.kind)
         for warning in warnings:
             print_problem(warning)

@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
+
 from orchestration.config.application import listening_address
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import (
@@ -124,7 +126,16 @@ def _read_locustfile(path: Path, request: SweepRequest) -> tuple[CustomWorkload,
             f"At a fixed rate, each load process runs only one of the classes {names} in {path}. "
             "Combine their requests in one class, or name one class in --locust-options."
         )
-    custom = _workload_of(locustfile, path, options, cluster, has_counts=True, may_load_leader=True)
+    is_scheduled = request.rate_per_s is not None
+    custom = _workload_of(
+        locustfile,
+        path,
+        options,
+        cluster,
+        has_counts=not is_scheduled,
+        may_load_leader=True,
+        is_scheduled=is_scheduled,
+    )
     if options.app is not None:
         if custom.kind != "locust":
             raise UsageError(
@@ -168,7 +179,7 @@ def require_new_cluster(custom: CustomWorkload, engine: Engine, hosts: Sequence[
     host = mask_urls(next(iter(hosts), custom.host))
     ways = [
         "For a running application, pass --attach with the URL of its database.",
-        "To start it on a new SQL cluster, use sweep with --engine postgres and --app COMMAND.",
+        "To start it on a new SQL cluster, pass --engine postgres and --app COMMAND.",
     ]
     if engine.serves_http_users:
         ways = [
@@ -190,17 +201,24 @@ def read_locustfile(
     users: int | None = None,
     *,
     may_load_leader: bool = False,
+    is_scheduled: bool = False,
 ) -> CustomWorkload:
     """Import a locustfile, check its options, and say how they were understood.
 
     Args:
         users: how many plain Locust users will run; None if that is chosen later.
         may_load_leader: whether users without a host get the leader, if the engine permits it.
+        is_scheduled: whether plain Locust users will run at a fixed rate.
     """
     locustfile = _inspect(path, options, cluster, users or 1)
-    has_counts = users is not None
     return _workload_of(
-        locustfile, path, options, cluster, has_counts=has_counts, may_load_leader=may_load_leader
+        locustfile,
+        path,
+        options,
+        cluster,
+        has_counts=users is not None and not is_scheduled,
+        may_load_leader=may_load_leader,
+        is_scheduled=is_scheduled,
     )
 
 
@@ -231,8 +249,14 @@ def _workload_of(
     *,
     has_counts: bool,
     may_load_leader: bool,
+    is_scheduled: bool,
 ) -> CustomWorkload:
     host, loads_leader = "", False
+    if is_scheduled and locustfile.why_unschedulable:
+        raise UsageError(
+            f"{path} cannot run at a fixed rate, because {locustfile.why_unschedulable}. Change "
+            "that, or run sweep without --rate."
+        )
     if locustfile.kind == "locust":
         if locustfile.host:
             host = parse_host(locustfile.host, "The host in Locust's settings")
@@ -241,8 +265,8 @@ def _workload_of(
         has_host = any(user_class.host for user_class in classes)
         if may_load_leader and cluster.selected_engine.serves_http_users and not has_host:
             loads_leader = True
-            classes = tuple(UserClass(user.name, user.users, leader_url) for user in classes)
-        _announce(path, classes, leader_url, has_counts=has_counts)
+            classes = tuple(msgspec.structs.replace(user, host=leader_url) for user in classes)
+        _announce(path, classes, leader_url, has_counts=has_counts, is_scheduled=is_scheduled)
     elif options.host is not None:
         raise UsageError(
             f"--host cannot be used with {path}, whose users connect directly to the cluster. "
@@ -259,10 +283,17 @@ def _workload_of(
 
 
 def _announce(
-    path: Path, classes: Iterable[UserClass], leader_url: str, *, has_counts: bool
+    path: Path,
+    classes: Iterable[UserClass],
+    leader_url: str,
+    *,
+    has_counts: bool,
+    is_scheduled: bool,
 ) -> None:
     """Say which plain Locust users will run, and where they will send their requests."""
     lines = [f"The users of {path} form a closed loop, so slower responses mean fewer requests:"]
+    if is_scheduled:
+        lines = [f"The users of {path} take their tasks from a schedule, so the rate counts tasks:"]
     for user_class in classes:
         if user_class.host is None:
             raise UsageError(
@@ -272,7 +303,8 @@ def _announce(
         users = count(user_class.users, "user") if user_class.users else "no users (raise --users)"
         is_leader = user_class.host == leader_url
         host = "the cluster's leader" if is_leader else mask_urls(user_class.host)
-        facts = (users if has_counts else "", host or "no host")
+        pace = "at its own pace (fixed_count)" if is_scheduled and user_class.is_fixed else ""
+        facts = (users if has_counts else "", host or "no host", pace)
         lines.append(f"  {user_class.name}: {', '.join(filter(None, facts))}")
     print_note("\n".join(lines))
 
@@ -321,7 +353,12 @@ def check_same_host(scenario: Scenario) -> None:
             engine=scenario.engine.name, attach_url=attached.url if attached else None
         )
         now = read_locustfile(
-            Path(custom.path), options, cluster, scenario.users, may_load_leader=custom.loads_leader
+            Path(custom.path),
+            options,
+            cluster,
+            scenario.users,
+            may_load_leader=custom.loads_leader,
+            is_scheduled=scenario.schedules_tasks,
         )
         if (now.host, now.loads_leader) != (custom.host, custom.loads_leader):
             raise UsageError(

@@ -25,9 +25,11 @@ from orchestration.engines.interface.capabilities import (
     quorum_setting_of,
 )
 from orchestration.errors import CleanupError, ClusterError
+from orchestration.load.contract.tasks import LONGEST_DRAIN_S
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
 from orchestration.runner.measured_application import MeasuredApplication
+from orchestration.runner.task_needs import TaskNeeds
 from orchestration.runs.folder import timestamp
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
@@ -64,8 +66,9 @@ if TYPE_CHECKING:
 
 
 WATCH_INTERVAL_S = 5.0
-MOST_LOST_WORKERS = 3
-"""How often one trial is repeated because it has lost a worker."""
+QUIET_S = 1.0
+MOST_REPLACED_ATTEMPTS = 3
+"""How often one trial is repeated because it has lost a worker, or had too few users."""
 # All trials of a run share these; an existing cluster may have changed them before a resume.
 _SHARED_FIELDS = ("ack", "delay_ms", "delay_model")
 
@@ -175,6 +178,7 @@ class Measurement:
             held=held,
             say=progress.say,
         )
+        self._needs = TaskNeeds(scenario)
         self._has_stopped = False
         self._has_new_load = False
         self._next_watch_s = 0.0
@@ -205,6 +209,10 @@ class Measurement:
         self.scenario = scenario
         self._run.record(scenario=scenario.as_dict(), pilot=pilot)
 
+    def record(self, **fields: object) -> None:
+        """Change fields of the run's manifest."""
+        self._run.record(**fields)
+
     def measure(self, trial: PlannedTrial) -> TrialRow:
         """Run one trial, write its row, and return it."""
         row = self.run(trial)
@@ -214,13 +222,14 @@ class Measurement:
     def run(self, trial: PlannedTrial) -> TrialRow:
         """Run one trial and return its row, which the caller passes to `keep` or `set_aside`.
 
-        An attempt that loses a worker is set aside here, and repeated with the replacement.
+        An attempt that loses a worker is set aside here, and repeated with the replacement. So is
+        one whose scheduled tasks needed more users or a longer warm-up, which the next one gets.
         In a quick sweep, the load is sent only for the first call of each block and cluster.
         """
         row, failure = self._attempt(trial)
         planned = replace(trial, attempt=1)
-        for _ in range(0 if trial.attempt == BURN_IN else MOST_LOST_WORKERS):
-            if not isinstance(failure, LostWorkerError):
+        for _ in range(0 if trial.attempt == BURN_IN else MOST_REPLACED_ATTEMPTS):
+            if not (isinstance(failure, LostWorkerError) or self._needs.would_help(trial, row)):
                 break
             self.set_aside(planned, row)
             row, failure = self._attempt(replace(trial, attempt=self.repeats[planned] + 1))
@@ -229,6 +238,7 @@ class Measurement:
     def _attempt(self, trial: PlannedTrial) -> tuple[TrialRow, LoadgenError | None]:
         spec = self.scenario.cluster_of(trial)
         cluster = self._clusters.use(spec)
+        trial = self._needs.provided_for(trial)
         planned = self.scenario.run_of(trial)
         if (run := self._shared.get(planned)) is None:
             self.progress.trial_started(planned, self._trials_run)
@@ -249,7 +259,28 @@ class Measurement:
             node_ids=run.node_ids,
             own_exit_code=own_exit_code(self._folder.trial(planned)),
         )
+        self._needs.learn(row)
+        if self.scenario.schedules_tasks and row.status != "ok":
+            self._await_quiet(cluster, row)
         return row, run.failure
+
+    def _await_quiet(self, cluster: Cluster, row: TrialRow) -> None:
+        """An application goes on with the requests that its clients have given up."""
+        if not (row.errors or row.unfinished):
+            return
+        deadline_s = time.monotonic() + LONGEST_DRAIN_S
+        position = self._position(cluster)
+        while position is not None:
+            time.sleep(QUIET_S)
+            before, position = position, self._position(cluster)
+            if position == before:
+                return
+            if time.monotonic() > deadline_s:
+                self.progress.say(
+                    f"The database is still being written to {LONGEST_DRAIN_S:.0f} s after the "
+                    "trial. If that is the application's backlog, it can slow the next trial."
+                )
+                return
 
     def keep(self, row: TrialRow) -> None:
         append_row(self._folder.rows, row)

@@ -37,6 +37,10 @@ class Code(StrEnum):
     SEND_LAG = "send_lag"
     LOOP_LAG = "loop_lag"
     CONNECTION_LIMIT = "connection_limit"
+    FEW_USERS = "few_users"
+    SHORT_WARMUP = "short_warmup"
+    TASKS_DROPPED = "tasks_dropped"
+    OVERLOAD_ERRORS = "overload_errors"
     DROPPED = "dropped"
     UNFINISHED = "unfinished"
     UNANSWERED = "unanswered"
@@ -127,6 +131,20 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
         "{connections:connection}",
         "Reduce the load.",
     ),
+    Code.FEW_USERS: _Wording(
+        "{queued} of {due:task} waited in the load generator, which had only {users:user}",
+        "Raise --users, or omit it.",
+    ),
+    Code.SHORT_WARMUP: _Wording(
+        "a task pauses for {pause_ms:ms}, so the load was not steady after the warm-up",
+        "Raise --warmup.",
+    ),
+    Code.TASKS_DROPPED: _Wording(
+        "the application fell so far behind that {dropped} of {due:task} were dropped", _LOWER_RATE
+    ),
+    Code.OVERLOAD_ERRORS: _Wording(
+        "{failed} of {completed:request} timed out or were turned away", _LOWER_RATE
+    ),
     Code.DROPPED: _Wording(
         "too many requests were in flight, so the load generator dropped {dropped} of {offered}",
         _LOWER_RATE,
@@ -134,7 +152,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.UNFINISHED: _Wording("only {completed} of {offered:request} finished", _LOWER_RATE),
     Code.UNANSWERED: _Wording(
         "{unfinished:request} never finished, so the others understate the latency",
-        "Find out why the application does not respond, or lower --users.",
+        "Find out why the application does not respond, or lower the load.",
     ),
     Code.BACKLOG: _Wording(
         "the backlog grew by {growth:request} during the trial and ended at {open}", _LOWER_RATE

@@ -33,6 +33,7 @@ from orchestration.input_files import (
     why_unreadable,
 )
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
+from orchestration.load.contract.tasks import Tasks
 from orchestration.runs import released_reasons
 from orchestration.runs.folder import LOCUST_PAGE, SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.pilot import Pilot
@@ -184,6 +185,9 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         node_ids: the names of the nodes that the run started, by URL. Their logs have the same
             names.
         own_exit_code: the exit code that a locustfile set, which the run ignores; absent if 0.
+        tasks: only for plain Locust users at a fixed rate, which counts their tasks.
+        backlogs: with ``tasks``, the ``open_at_start`` and ``open_at_end`` of each request name.
+        fastest_ms: with ``tasks``, the shortest latency of each request name.
         stall_ms: the length of the longest stall; absent if there was none.
         status: the status.
         reason: why the status is not ``ok``, for people.
@@ -245,6 +249,9 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     parity: Parity = Parity("error")
     node_ids: dict[str, str] = {}
     own_exit_code: int = 0
+    tasks: Tasks | None = None
+    backlogs: dict[str, tuple[int, int]] = {}
+    fastest_ms: dict[str, float] = {}
     stall_ms: float = 0.0
     status: TrialStatus = msgspec.field(default="ok", name="stamp")
     reason: str = ""

@@ -5,11 +5,13 @@ that the load generator, the machine, the schedule or the data were not as plann
 """
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
 from orchestration.engines.interface.replica_check import ParityStatus
+from orchestration.load.contract.tasks import Tasks
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, TrialStatus
 
@@ -44,6 +46,39 @@ QUEUED_SHARE: Final = 0.01
 NEEDED_CONNECTIONS_SHARE: Final = 0.5
 # An estimate of CPU contention from the use of the cores is rough, so it has an absolute limit too.
 LONGEST_ESTIMATED_WAIT_MS: Final = 2.0
+# Like `NEEDED_CONNECTIONS_SHARE`, for the users of scheduled tasks. It is lower, because the time
+# of a task without a queue is only a rough estimate.
+NEEDED_USERS_SHARE: Final = 0.25
+# The last requests of a task reach their rate only after its pauses. That may take this share of
+# the measured period.
+RAMP_SHARE: Final = 0.05
+# The number of open requests varies like a Poisson count. This many standard deviations are noise.
+BACKLOG_DEVIATIONS: Final = 2.0
+# A backlog may grow by this share of the tasks, as it does after a brief pause of the application.
+TASK_GROWTH_SHARE: Final = 0.03
+
+
+class Backlog(NamedTuple):
+    """The open requests of some names at both ends of the measured period.
+
+    Attributes:
+        requests: how many of them were due in that period.
+        unloaded: how many would be open on average if none had to wait for another.
+    """
+
+    at_start: int
+    at_end: int
+    requests: int
+    unloaded: float = 0.0
+
+    @property
+    def growth(self) -> int:
+        return self.at_end - self.at_start
+
+    @property
+    def deviation(self) -> float:
+        """The standard deviation of the growth if the load is steady."""
+        return math.sqrt(self.at_start + self.at_end)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +102,8 @@ class Evidence:
         has_think_time: whether its users may pause between requests by design.
         is_pgbench: whether the load is from pgbench, whose only failures are conflicts.
         stalled: how many requests were due during the longest stall.
+        backlogs: only with ``tasks``.
+        steady_after_s: the longest `Tasks.pause_s` that the warm-up covers.
     """
 
     offered: int
@@ -99,6 +136,9 @@ class Evidence:
     has_think_time: bool = False
     is_pgbench: bool = False
     stalled: float = 0.0
+    tasks: Tasks | None = None
+    backlogs: Sequence[Backlog] = ()
+    steady_after_s: float = math.inf
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -106,13 +146,16 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
 
     The first rule that applies decides. A lagging load generator comes before errors and a missed
     rate, because it can cause both. CPU contention and bursts come last: they make latencies
-    invalid, but a missed rate is still a result.
+    invalid, but a missed rate is still a result. So are the errors of an application that misses
+    the rate of its tasks.
     """
     rules = (
         _find_invalid,
         _find_miscount,
         _find_connections,
+        _find_users,
         _find_generator,
+        _find_overload,
         _find_errors,
         _find_rate,
         _find_machine,
@@ -296,6 +339,39 @@ def _find_connections(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     return "generator-bound", Reason(Code.CONNECTION_LIMIT, {**values, **cause})
 
 
+def _find_users(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether scheduled tasks were held back by their own number of users, or by their pauses."""
+    if (tasks := evidence.tasks) is None:
+        return None
+    if tasks.queued > QUEUED_SHARE * tasks.total and tasks.busy_share >= NEEDED_USERS_SHARE:
+        values = {"queued": tasks.queued, "due": tasks.total, "users": tasks.users}
+        return "generator-bound", Reason(Code.FEW_USERS, values)
+    if tasks.pause_s > evidence.steady_after_s:
+        return "invalid", Reason(Code.SHORT_WARMUP, {"pause_ms": 1_000 * tasks.pause_s})
+    return None
+
+
+def _find_overload(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether an application fell behind its tasks. Reads can hide that, so each name counts."""
+    if (tasks := evidence.tasks) is None:
+        return None
+    if evidence.dropped:
+        values = {"dropped": evidence.dropped, "due": tasks.total}
+        return "saturated", Reason(Code.TASKS_DROPPED, values)
+    for backlog in evidence.backlogs:
+        # A task has one request open at a time, however many it sends.
+        arrivals = min(backlog.requests, tasks.total)
+        growth = backlog.growth - arrivals * evidence.stalled / evidence.offered
+        noise = max(TASK_GROWTH_SHARE * arrivals, BACKLOG_DEVIATIONS * backlog.deviation)
+        if growth > noise and backlog.at_end > BACKLOG_RATIO * backlog.unloaded + LEAST_BACKLOG:
+            values = {"open": backlog.at_end, "growth": backlog.growth}
+            return "saturated", Reason(Code.BACKLOG, values)
+    if has_many_errors(tasks.overload_errors, evidence.samples):
+        values = {"failed": tasks.overload_errors, "completed": evidence.completed}
+        return "saturated", Reason(Code.OVERLOAD_ERRORS, values)
+    return None
+
+
 def _is_loop_blocked(evidence: Evidence) -> bool:
     """Whether plain users held up the event loop for longer than a lack of CPU time explains."""
     machine = evidence.machine
@@ -324,7 +400,7 @@ def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
         # A user that hangs sends nothing more, so one request can stand for much of the load.
         if completed < offered:
             return "invalid", Reason(Code.UNANSWERED, {"unfinished": offered - completed})
-        return None  # such users have no schedule, and may send their requests in waves
+        return None  # without a schedule, such users may send their requests in waves
     if evidence.dropped:
         return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})
     if completed < ACCOUNTED_SHARE * offered:

@@ -38,6 +38,7 @@ from orchestration.load.contract.results import (
     read_trial,
     timeline_path,
 )
+from orchestration.load.contract.tasks import LONGEST_DRAIN_S, LONGEST_LOGINS_S
 from orchestration.runs.folder import LOCUST_PAGE
 from orchestration.system import processes
 from orchestration.system.cores import Cores
@@ -92,7 +93,7 @@ def make_runner(
             folder=folder,
             plan=load_plan(scenario, trial),
             engine=engine.driver,
-            users=scenario.users or 1,
+            users=trial.users or scenario.users or 1,
             processes=scenario.processes,
             workers=workers,
             environment=variables,
@@ -136,7 +137,7 @@ def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
     return LoadPlan(
         **{name: value for name, value in settings.items() if value is not None},
         rate_per_s=trial.rate_per_s or scenario.rate_per_s or 0.0,
-        warmup_s=scenario.warmup_s,
+        warmup_s=trial.warmup_s or scenario.warmup_s,
         duration_s=trial.duration_s or scenario.duration_s or 0.0,
         total_requests=scenario.total_requests or 0,
         workload=scenario.workload if scenario.workload in YCSB_WORKLOADS else YCSB_WORKLOADS[0],
@@ -206,7 +207,8 @@ class LocustRun:
         folder: for logs and results of this trial; it is created.
         plan: the load; for `run_locust` it must have an end.
         engine: the name of the engine's client, a module of ``orchestration.load.drivers``.
-        users: clients of a closed loop; an open loop has one per process instead.
+        users: clients of a closed loop, or plain Locust users. Any other open loop has one user
+            per process instead.
         spawn_rate: users started per second; without it all start in the first second.
         processes: how many Locust processes share the load; on Windows only 1.
         workers: run these processes; without them Locust forks its own.
@@ -229,6 +231,11 @@ class LocustRun:
     has_html: bool = False
 
     @property
+    def schedules_tasks(self) -> bool:
+        has_plain_users = self.custom is not None and self.custom.kind == "locust"
+        return has_plain_users and self.plan.is_open_loop and self.plan.has_end
+
+    @property
     def longest_s(self) -> float:
         """The time limit of the run."""
         plan = self.plan
@@ -244,6 +251,8 @@ class LocustRun:
             planned_s += max(
                 records / SLOW_LOADING_KEYS_PER_S, records * size / SLOW_LOADING_BYTES_PER_S
             )
+        if self.schedules_tasks:
+            planned_s += LONGEST_LOGINS_S + LONGEST_DRAIN_S
         return planned_s + DEADLINE_SLACK_S
 
 
@@ -383,9 +392,9 @@ def command_line(locust_run: LocustRun) -> list[str]:
     plan = locust_run.plan
     folder = locust_run.folder.resolve()
     custom = locust_run.custom
-    users = (
-        locust_run.processes if plan.is_open_loop else max(locust_run.users, locust_run.processes)
-    )
+    users = locust_run.processes
+    if locust_run.schedules_tasks or not plan.is_open_loop:
+        users = max(locust_run.users, users)
     options: dict[str, object] = {
         "locustfile": custom.path if custom else locustfile_path(locust_run.scenario),
         "engine": locust_run.engine,

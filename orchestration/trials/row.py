@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -20,9 +21,18 @@ from orchestration.load.contract.results import QUANTITIES, OperationResult, Tri
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, OperationRow, TrialLatency, TrialRow
-from orchestration.trials.audit import Evidence, audit, core_wait_share, usually_open
+from orchestration.trials.audit import (
+    RAMP_SHARE,
+    Backlog,
+    Evidence,
+    audit,
+    core_wait_share,
+    usually_open,
+)
 from orchestration.trials.stalls import longest_stall_ms
 from orchestration.trials.watch import Observations
+
+T = TypeVar("T")
 
 # The timers of the generator's event loop count in milliseconds: up to one is no lag.
 LOOP_TIMER_MS = 1.0
@@ -34,6 +44,9 @@ _OPTIONAL = (
     "is_log_unchanged",
     "node_ids",
     "own_exit_code",
+    "tasks",
+    "backlogs",
+    "fastest_ms",
     "stall_ms",
 )
 
@@ -102,6 +115,9 @@ def trial_row(
         has_think_time=scenario.has_plain_users,
         is_pgbench=not scenario.uses_locust,
         stalled=result.offered_rate_per_s * stall_ms / 1_000,
+        tasks=result.tasks,
+        backlogs=_backlogs(result, total) if result.tasks else (),
+        steady_after_s=(trial.warmup_s or scenario.warmup_s) + RAMP_SHARE * result.measured_s,
     )
     status, reason = audit(evidence)
     row = TrialRow(
@@ -116,7 +132,7 @@ def trial_row(
         k=trial.k,
         arrivals=scenario.arrivals,
         rate=trial.rate_per_s or scenario.rate_per_s,
-        users=scenario.users,
+        users=None if scenario.schedules_tasks else scenario.users,
         processes=scenario.processes,
         seed=trial.seed,
         warmup_s=scenario.warmup_s,
@@ -151,6 +167,9 @@ def trial_row(
         contention_share=core_wait_share(evidence),
         machine=observed.machine,
         parity=observed.parity,
+        tasks=result.tasks,
+        backlogs=_of_tasks(result, result.backlogs),
+        fastest_ms=_of_tasks(result, result.fastest_ms),
         stall_ms=stall_ms,
         status=status,
     )
@@ -160,6 +179,23 @@ def trial_row(
 def _operation_row(part: OperationResult) -> OperationRow:
     histograms = {name: histogram.encode() for name, histogram in part.histograms.items()}
     return OperationRow(part.ok, dict(part.errors), histograms)
+
+
+def _of_tasks(result: TrialResult, by_name: Mapping[str, T]) -> dict[str, T]:
+    """Return the values of the names that the row keeps, if the trial had scheduled tasks."""
+    names = result.operations.keys() & by_name.keys() if result.tasks else ()
+    return {name: by_name[name] for name in sorted(names)}
+
+
+def _backlogs(result: TrialResult, total: OperationResult) -> list[Backlog]:
+    """Return the backlog of all requests, and then that of each name."""
+    unloaded = _needed_connections(result, {})
+    backlogs = [Backlog(result.open_at_start, result.open_at_end, total.completed, unloaded)]
+    for name, (at_start, at_end) in _of_tasks(result, result.backlogs).items():
+        requests = result.operations[name].completed
+        busy_s = requests * result.fastest_ms.get(name, 0.0) / 1_000
+        backlogs.append(Backlog(at_start, at_end, requests, busy_s / result.measured_s))
+    return backlogs
 
 
 def _needed_connections(result: TrialResult, link_waits_ms: Mapping[str, float]) -> float:

@@ -12,6 +12,9 @@ USUAL_PERCENTILE: Final = 25.0
 LATENCY_RATIO: Final = 3.0
 # At a low rate, one slow request is a silence too.
 LEAST_MISSED_RESPONSES: Final = 5
+# Scheduled tasks are drawn at random, so a request name has long gaps by chance. In an overload,
+# some of its requests are in flight during all of them.
+LEAST_MISSED_TASKS: Final = 15
 
 
 def longest_stall_ms(result: TrialResult, processes: int) -> float:
@@ -22,7 +25,8 @@ def longest_stall_ms(result: TrialResult, processes: int) -> float:
     # While the load generator itself is held up, it receives no response either.
     own_lag_ms = max(_percentile_ms(total, "send_delay", 99.0), result.generator_lag_ms)
     # Each process measures its own silences, so only its share of the responses can be missed.
-    missing_ms = LEAST_MISSED_RESPONSES * 1_000 * result.measured_s * processes
+    missed = LEAST_MISSED_TASKS if result.tasks else LEAST_MISSED_RESPONSES
+    missing_ms = missed * 1_000 * result.measured_s * processes
     stalls_ms = [0.0]
     for name, part in result.operations.items():
         if not part.ok:

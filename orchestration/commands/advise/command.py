@@ -36,7 +36,7 @@ def run(
         root: Folder of all runs; receives the page.
     """
     stored, unreadable = (read_named(runs), {}) if runs else read_all(root)
-    subjects, skipped = select(stored, is_named=bool(runs))
+    subjects, skipped = select(stored, is_named=bool(runs), rate_per_s=conditions.writes_per_s)
     for path, problem in unreadable.items():
         clause = f"it cannot be read ({str(problem).removesuffix('.')})"
         skipped[path] = Obstacle(Why.UNUSABLE, clause)

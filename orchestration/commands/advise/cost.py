@@ -35,8 +35,8 @@ def slowest_request(configurations: Iterable[Configuration]) -> str:
     added_ms: dict[str, float] = defaultdict(float)
     for configuration in configurations:
         for name, operation in configuration.operations.items():
-            if operation.shown_cost_ms and not operation.is_handful:
-                added_ms[name] += operation.shown_cost_ms.value
+            if operation.slowdown_ms is not None and not operation.is_handful:
+                added_ms[name] += operation.slowdown_ms
     return max(added_ms, key=lambda name: added_ms[name], default="")
 
 

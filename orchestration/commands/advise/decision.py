@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from orchestration.commands.advise.evidence import LATENCIES, Ending
 from orchestration.commands.advise.facts import facts_of
+from orchestration.commands.advise.load import overload_in_words
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
 from orchestration.config.limits import format_quorums
@@ -48,10 +49,15 @@ class Decision(NamedTuple):
 
 def decide(advice: Advice) -> Decision:
     options = advice.recommended_options
+    engines = dict.fromkeys(option.engine for option in advice.options)
+    overloads = [text for engine in engines if (text := overload_in_words(advice, engine))]
     if not options:
-        if advice.is_open:
-            return Decision(Status.INCONCLUSIVE, _why_none(advice), ExitCode.UNKNOWN)
-        return Decision(Status.NONE_QUALIFIES, _why_none(advice), ExitCode.BREACHED)
+        # No run could show that k=0 prevents data loss.
+        is_hopeless = 0 < len(overloads) == len(engines) and not advice.conditions.requirements
+        headline = " ".join(overloads if is_hopeless else [*overloads, _why_none(advice)])
+        if advice.is_open and not is_hopeless:
+            return Decision(Status.INCONCLUSIVE, headline, ExitCode.UNKNOWN)
+        return Decision(Status.NONE_QUALIFIES, headline, ExitCode.BREACHED)
     doubts = {doubt for option in options for doubt in _doubts(option, advice)}
     # Requirements say what the user needs to know. Without them, that includes what k costs.
     has_gaps = bool(doubts & {Status.COST_UNKNOWN, Status.NOT_RESUMED})
@@ -60,11 +66,10 @@ def decide(advice: Advice) -> Decision:
         has_gaps |= facts.has_lost_after_failover or not facts.is_recovered_at_k
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
     is_complete &= Status.REQUESTS_FAILED not in doubts
+    answers = [_recommendation(option, advice) + _bad_news(option, advice) for option in options]
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
-        headline=" ".join(
-            _recommendation(option, advice) + _bad_news(option, advice) for option in options
-        ),
+        headline=" ".join([*overloads, *answers]),
         exit_code=ExitCode.OK if is_complete else ExitCode.UNKNOWN,
     )
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from orchestration.commands.advise.cost import is_cost_known, latencies_of
 from orchestration.commands.advise.policy import option_with_same_cost
 from orchestration.commands.advise.selection import Subject
-from orchestration.commands.advise.summary import Advice, Option
+from orchestration.commands.advise.summary import Advice, Load, Option
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.findings.figure import Figure
 from orchestration.findings.waiting import Doubt, doubt_about_wait
@@ -45,6 +45,8 @@ class Facts(NamedTuple):
     Attributes:
         is_measured: whether a sweep, an estimate or a drill has this k.
         latencies: the sweep's figures of the request that the memo shows.
+        load: that of those figures, if the sweep ran the user's own workload.
+        loaded_latencies: a search's figures if the user's rate is above that load; otherwise None.
         failure: a clause on the requests that failed in the sweep at this k, or "".
         has_new_failures: whether some request failed often there, but not at the smallest k.
         has_too_few_faults: whether most faults of chaos came when no write could be lost.
@@ -59,6 +61,8 @@ class Facts(NamedTuple):
     is_measured: bool
     is_cost_known: bool
     latencies: Mapping[str, Figure]
+    load: Load | None
+    loaded_latencies: Mapping[str, Figure] | None
     failure: str
     has_new_failures: bool
     blocks_commits: bool
@@ -92,7 +96,11 @@ def facts_of(option: Option, advice: Advice) -> Facts:
     )
     workload = advice.workloads.get(option.engine)
     noun = workload.noun if workload else "request"
+    load = same_cost.load if same_cost else None
+    is_above_load = load is not None and (advice.conditions.writes_per_s or 0.0) > load.rate
     return Facts(
+        load=load,
+        loaded_latencies=same_cost.loaded_ms if same_cost and is_above_load else None,
         is_measured=bool(option.latency or option.estimated or option.drills),
         is_cost_known=is_cost_known(option, advice),
         latencies=latencies_of(swept, advice.requests.get(option.engine, "")),

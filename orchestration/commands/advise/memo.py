@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.commands.advise import drills, rehearsals
+from orchestration.commands.advise import drills, load, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
 from orchestration.commands.advise.evidence import DOWNTIME, Ending, of_quantity
 from orchestration.commands.advise.facts import TIGHT_LOSS_BOUND, facts_of
@@ -54,6 +54,12 @@ def results(advice: Advice) -> Iterator[Result]:
                 "Downtime": drills.downtimes(cluster, None),
                 "Connections": drills.delays(cluster, engine),
             }
+    for engine in advice.workloads:
+        if load.is_due_to_quorum(advice, engine):
+            remedies = load.REMEDIES.format(follower=recorded_engine(engine).follower_noun)
+            by_engine[engine] = {"To use a quorum": [remedies], **by_engine.get(engine, {})}
+    for engine, understood in load.how_understood(advice):
+        by_engine.setdefault(engine, {})["Your rate"] = [understood]
     for engine, lines in by_engine.items():
         for name, sentences in lines.items():
             if text := " ".join(filter(None, sentences)):
@@ -82,8 +88,10 @@ def _limits(option: Option, advice: Advice) -> Iterator[str]:
     if option.answer != MET:
         return  # the warnings have the figures, with the reasons
     for requirement in advice.conditions.requirements:
-        if latency := facts_of(option, advice).latencies.get(requirement.quantity):
-            yield f"{code(requirement.text)}: {latency_in_words(latency, option, advice)}."
+        facts = facts_of(option, advice)
+        if latency := (facts.loaded_latencies or facts.latencies).get(requirement.quantity):
+            where = ", in the search at your rate or above" if facts.loaded_latencies else ""
+            yield f"{code(requirement.text)}: {latency_in_words(latency, option, advice)}{where}."
         elif evidence := tested_evidence(requirement.quantity, option, advice):
             yield f"{code(requirement.text)}: {evidence_in_words(requirement.quantity, evidence)}."
 
@@ -98,7 +106,8 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
         yield f"{text}." if same_cost is option else f"{text}, as at k={same_cost.k}."
     else:
         yield UNKNOWN_COST
-    if same_cost and same_cost.latency and (change := same_cost.latency.throughput):
+    swept = same_cost.latency if same_cost else None
+    if swept and (change := swept.throughput) and not load.is_paced(swept):
         percent = percent_change(change)[0]
         unclear = {
             "none": "is unchanged",
@@ -119,6 +128,8 @@ def _added_latency(measured: Option, advice: Advice) -> str:
         text = f"{code(shortened(request))} {amount} on average"
     if total:
         text += f" ({_in_ms(total)} in total)"
+    if rate := load.load_in_words(measured, advice.workloads):
+        text += f" at {rate}"
     text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
     difference = measured.latency.cost_ms
     if difference and difference.against > 0:

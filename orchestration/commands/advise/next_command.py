@@ -5,7 +5,7 @@ If a run has tried and failed, its own remedy is passed on, because repeating it
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
@@ -115,14 +115,21 @@ class NextRuns(NamedTuple):
             return self._repeat_sweep("with more trials", {"--trials": larger_counts[0]})
         return otherwise
 
+    def for_sweep_at(self, rate_per_s: float) -> str:
+        changes: dict[str, object] = {"--rate": rate_per_s}
+        if self.sweep and self.sweep.rows[0].users:
+            changes["--users"] = None
+        return self._repeat_sweep("at your rate", changes)
+
+    def for_limit(self) -> str:
+        return after_sweep.suggest_search(cast("Run", self.sweep)).as_clause()
+
     def for_rate(self, k: int, rate_per_s: float) -> str:
         """A search that starts at a rate tests exactly that rate, and so decides it."""
         start = {"--start": rate_per_s}
         quorums = sorted({*self.quorums, k})
         if (search := self.subject.search) is None:
             custom = self.sweep.manifest.custom if self.sweep else None
-            if custom and custom.kind == "locust":
-                return "`saturate` cannot set the rate of plain Locust users"
             workload = workload_options(custom) if custom else {}
             return self._run("saturate", quorums, {**workload, **start})
         run = search.run

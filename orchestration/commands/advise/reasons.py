@@ -22,9 +22,10 @@ from orchestration.commands.advise.evidence import (
     Observation,
     Source,
 )
+from orchestration.commands.advise.load import load_in_words
 from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.policy import k_with_same_cost, option_with_same_cost
-from orchestration.commands.advise.summary import Advice, Option, Sustained
+from orchestration.commands.advise.summary import Advice, Load, Option, Sustained
 from orchestration.commands.chaos.results import QuorumOutcome, fault_name
 from orchestration.commands.chaos.risk import failovers_needed, kills_needed, with_margin
 from orchestration.commands.drill import sentences
@@ -32,7 +33,7 @@ from orchestration.commands.saturate.results import rate_in_words
 from orchestration.config.limits import MOST_KILLS_PER_K
 from orchestration.config.requirements import Requirement
 from orchestration.findings.figure import Figure
-from orchestration.report.markup import code
+from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, estimated, fixed, latency_decimals, seconds_span, series, span
@@ -101,6 +102,24 @@ class Reasons:
         if not is_decided and (measured := self._measured.latency):
             text += f"; {self._next_runs.for_narrower_interval(measured)}"
         return text
+
+    def describe_overload(self) -> str:
+        swept = self._measured.latency
+        load = load_in_words(self._measured, self._advice.workloads)
+        return f"in the sweep at {load}, {literal(swept.reason if swept else '')}"
+
+    def how_to_test_rate(self, rate_per_s: float) -> str:
+        """Return why a sweep of the user's own workload does not decide a rate, and what would."""
+        measured = self._measured
+        load, text = cast("Load", measured.load), load_in_words(measured, self._advice.workloads)
+        if load.is_closed or rate_per_s != load.rate:
+            did = "could not keep up with" if load.kept_up == "no" else "ran at"
+            only = "only " if rate_per_s > load.rate else ""
+            why = f"the sweep {did} {only}{text}"
+            return f"not known, because {why}; {self._next_runs.for_sweep_at(rate_per_s)}"
+        if load.kept_up == "doubtful":
+            return f"not known, because a backlog grew in the sweep; {self._next_runs.for_limit()}"
+        return self._next_runs.for_latency(measured.latency)
 
     def describe(self, quantity: str, evidence: Evidence) -> str:
         if quantity == RATE and self._measured.sustained:

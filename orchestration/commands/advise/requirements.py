@@ -98,7 +98,8 @@ def check_requirements(
     checker = _Checker(option, advice, coverage, reasons)
     protection = checker.check_data_loss()
     checks = [*map(checker.check, advice.conditions.requirements)] or [protection]
-    checks += checker.implied_checks()
+    rate = checker.check_users_rate()
+    checks += [*filter(None, [rate]), *checker.implied_checks()]
     if all(check.answer == MET or check.lacks_failovers for check in checks):
         checks += [check for check in checker.missing_runs() if check not in checks]
     unmet = [check for check in checks if check.answer != MET]
@@ -107,6 +108,7 @@ def check_requirements(
         answers=[check.answer for check in checks],
         why=[check.why for check in unmet],
         protection=protection.answer,
+        sustains=rate.answer if rate else None,
         lacks_only_failovers=bool(unmet) and all(check.lacks_failovers for check in unmet),
     )
 
@@ -126,12 +128,15 @@ class _Checker:
             if observation.is_loss and other.k > 0
         }
 
+    def check_users_rate(self) -> _Check | None:
+        """With the user's own workload or a search, their rate is also a requirement."""
+        if not (rate := self._advice.rate_needed):
+            return None
+        unit = rate_unit_of(self._advice.workloads.get(self._option.engine))
+        return self.check(Requirement(RATE, ">=", rate, f"your {exact(rate)} {unit}"))
+
     def implied_checks(self) -> Iterator[_Check]:
-        """If the engine has a saturate run, the user's own write rate is also a requirement."""
-        option, advice = self._option, self._advice
-        if rate := advice.rate_needed:
-            text = f"your {exact(rate)} {rate_unit_of(advice.workloads.get(option.engine))}"
-            yield self.check(Requirement(RATE, ">=", rate, text))
+        option = self._option
         # If the server chose the majority, it has accounted for members without a vote.
         majority = 1 if option.ack == "majority" else majority_quorum(option.followers)
         if recorded_engine(option.engine).needs_majority and option.k < majority:
@@ -200,10 +205,38 @@ class _Checker:
 
     def check(self, requirement: Requirement) -> _Check:
         compare = self._compare_latency if requirement.quantity in LATENCIES else self._compare
-        answer, why, _ = compare(requirement)
+        answer, why, _ = self._compare_load(requirement) or compare(requirement)
         return _Check(answer, f"{requirement.text}: {why}")
 
+    def _compare_load(self, requirement: Requirement) -> _Check | None:
+        """Test a rate against the sweep. A search knows more, unless the sweep was overloaded."""
+        load = self._facts.load
+        if requirement.quantity != RATE or load is None or not requirement.is_met_by(math.inf):
+            return None
+        if load.fails(requirement.limit):
+            return _Check(MISSED, self._reasons.describe_overload())
+        if tested_evidence(RATE, self._option, self._advice):
+            return None
+        if load.sustains(requirement.limit) and requirement.is_met_by(load.rate):
+            return _Check(MET)
+        return _Check(UNKNOWN, self._reasons.how_to_test_rate(requirement.limit))
+
     def _compare_latency(self, requirement: Requirement) -> _Check:
+        """A latency holds only up to the load at which it was measured."""
+        check = self._compare_swept_latency(requirement)
+        rate, load = self._advice.conditions.writes_per_s, self._facts.load
+        if rate is None or load is None:
+            return check
+        if load.kept_up in {"no", "doubtful"} and rate < load.rate and check.answer != MET:
+            return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))
+        if (loaded := self._facts.loaded_latencies) is None or check.answer == MISSED:
+            return check
+        latency = loaded.get(requirement.quantity)
+        if latency and latency.check(requirement.is_met_by) == "passed":
+            return _Check(MET)
+        return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))
+
+    def _compare_swept_latency(self, requirement: Requirement) -> _Check:
         latency = self._facts.latencies.get(requirement.quantity)
         status = latency.check(requirement.is_met_by) if latency else "unknown"
         if latency is None or status == "unknown":

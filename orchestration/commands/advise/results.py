@@ -22,6 +22,12 @@ from orchestration.commands.advise.joining import (
     mismatches,
     unusual_options,
 )
+from orchestration.commands.advise.load import (
+    is_users_own,
+    latencies_at,
+    load_of,
+    requests_per_task,
+)
 from orchestration.commands.advise.next_command import TOO_NOISY, NextRuns, option_to_drill
 from orchestration.commands.advise.policy import k_with_same_cost, policy_of
 from orchestration.commands.advise.reasons import Reasons
@@ -41,7 +47,12 @@ from orchestration.commands.advise.summary import (
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.conditions import implied_by_k
 from orchestration.commands.saturate.report import at_final_rates
-from orchestration.commands.saturate.results import QuorumResult, describe_search_limit, summarise
+from orchestration.commands.saturate.results import (
+    QuorumResult,
+    describe_search_limit,
+    rate_in_words,
+    summarise,
+)
 from orchestration.commands.sweep.results import reported_configurations
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
@@ -49,10 +60,11 @@ from orchestration.engines.interface.runbook import runbook_of
 from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
-from orchestration.report.incidents import incidents
+from orchestration.report.incidents import incidents, mix_warnings
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Manifest, Run, RunHeader
+from orchestration.text import exact
 
 
 def advise(
@@ -88,6 +100,7 @@ class _Advisor:
         self._followers, self._ack, self._mismatches = _common_cluster(subject)
         self._latencies = _latencies(subject, self._ack)
         self._request = slowest_request(self._latencies.values())
+        self._per_task = requests_per_task(*_benchmarks(subject))
         self._waits = _estimated_waits(subject, self._ack)
         self._rates = _max_throughputs(subject, self._ack)
         self._chaos = {
@@ -124,7 +137,21 @@ class _Advisor:
                 url = runbook_of(policy_of(option, advice)).drill_url or url
             command = existing.drill_command(subject, url)
             advice.existing[engine] = replace(self._cluster, drill_command=command)
-        advice.warnings.extend(self._cost_remedies(next_runs))
+        advice.warnings.extend([*self._cost_remedies(next_runs), *self._untested_rate()])
+
+    def _untested_rate(self) -> list[str]:
+        """A synthetic load decides nothing about the user's rate, unless it is that of a search."""
+        sweep, stated = self._subject.sweep, self._advice.conditions.writes_per_s
+        if sweep is None or stated is None or self._rates or is_users_own(sweep):
+            return []
+        swept = [result.rate or result.achieved_rate or 0.0 for result in self._latencies.values()]
+        if stated <= min(swept, default=stated):
+            return []
+        warning = (
+            f"The cost was measured at {rate_in_words(min(swept))} requests/s, and may be higher "
+            f"at your {exact(stated)} writes/s. To test that, run `quorumeter saturate`."
+        )
+        return [warning]
 
     def _cost_remedies(self, next_runs: NextRuns) -> list[str]:
         """Return which sweep would give a cost that is missing or noisy."""
@@ -184,7 +211,10 @@ class _Advisor:
         sweep, search = self._subject.sweep, self._subject.search
         found = {}
         if sweep:
-            found[sweep.manifest.run] = incidents(sweep, [*self._latencies.values()])
+            found[sweep.manifest.run] = [
+                *incidents(sweep, [*self._latencies.values()]),
+                *mix_warnings(sweep),
+            ]
         if search:
             found[search.run.manifest.run] = [*at_final_rates(search, summarise(search))]
         return [f"{literal(run)}: {each.cause}" for run, all_ in found.items() for each in all_]
@@ -205,8 +235,9 @@ class _Advisor:
             if zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower):
                 advice.zones[engine] = zones
             if run.manifest.custom:
-                own_workload = OwnWorkload(workload(run.manifest), request_noun(run.manifest))
-                advice.workloads[engine] = own_workload
+                advice.workloads[engine] = OwnWorkload(
+                    workload(run.manifest), request_noun(run.manifest), self._per_task
+                )
         if subject.sweep:
             self._describe_sweep(subject.sweep.manifest)
 
@@ -265,6 +296,12 @@ class _Advisor:
                 for observation in observing.of_rehearsal(rehearsal)
                 if observation.k == k
             ]
+        load, loaded_ms = None, {}
+        if subject.sweep and latency and is_users_own(subject.sweep):
+            load = load_of(latency, self._per_task)
+            if sustained and subject.search and (conditions.writes_per_s or 0.0) > load.rate:
+                rate = conditions.writes_per_s or 0.0
+                loaded_ms = latencies_at(rate, subject.search, k, self._request)
         events = evidence_of(observations, LOSS_EVENTS)
         return Option(
             engine=subject.engine,
@@ -281,6 +318,8 @@ class _Advisor:
             estimated=wait,
             drills=[*existing.outcomes_at(k, subject.drills)],
             observations=observations,
+            load=load,
+            loaded_ms=loaded_ms,
         )
 
 

@@ -6,9 +6,10 @@ mismatch gives an error or a warning, and otherwise the run is skipped. A skippe
 writes still gets a warning, unless it is known to be of another cluster.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -25,6 +26,7 @@ from orchestration.commands.advise.joining import (
     unusual_options,
     why_other_workload,
 )
+from orchestration.commands.advise.load import decides_rate, is_users_own
 from orchestration.commands.advise.stored import AnyRun, CostRun, Drill, Origin, origin_of
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
@@ -106,14 +108,22 @@ class Selection(NamedTuple):
     skipped: dict[Path, Obstacle]
 
 
-def select(newest_first: Mapping[Path, AnyRun], *, is_named: bool) -> Selection:
-    """Raises `UsageError` if a run that the user has named cannot be used."""
-    return _Selector(newest_first, is_named=is_named).select()
+def select(
+    newest_first: Mapping[Path, AnyRun], *, is_named: bool, rate_per_s: float | None = None
+) -> Selection:
+    """Raises `UsageError` if a run that the user has named cannot be used.
+
+    A sweep that decides the user's ``rate_per_s`` is preferred to all others.
+    """
+    return _Selector(newest_first, rate_per_s, is_named=is_named).select()
 
 
 class _Selector:
-    def __init__(self, runs: Mapping[Path, AnyRun], *, is_named: bool) -> None:
+    def __init__(
+        self, runs: Mapping[Path, AnyRun], rate_per_s: float | None, *, is_named: bool
+    ) -> None:
         self._runs, self._is_named = runs, is_named
+        self._quality = partial(_quality, rate_per_s=rate_per_s)
         self._origins = _origins_of(runs)
         self._skipped: dict[Path, Obstacle] = {}
 
@@ -201,10 +211,10 @@ class _Selector:
             if not _why_elsewhere(origin_of(run), subject.history)
             and has_same_cluster(clusters_of_cost(run), clusters_of_cost(latest))
         ]
-        subject.cost = max(alike, key=_quality) if len(alike) > 1 else latest
+        subject.cost = max(alike, key=self._quality) if len(alike) > 1 else latest
         for path, run in usable.items():
             if run is not subject.cost:
-                obstacle = _why_outranked(run, subject.cost, subject.history)
+                obstacle = _why_outranked(run, subject.cost, subject.history, self._quality)
                 remedy = "Pass only one sweep or estimate per engine."
                 self._admits(path, obstacle._replace(remedy=remedy))
 
@@ -386,32 +396,37 @@ def _why_other_size(drill: Drill, cost: CostRun | None) -> Obstacle | None:
 class _Quality(NamedTuple):
     """``realism`` is 0 for a synthetic load, 1 for an estimate, and 2 for the user's workload."""
 
+    decides_rate: bool
     has_every_cost: bool
     realism: int
 
 
-def _quality(run: CostRun) -> _Quality:
+def _quality(run: CostRun, rate_per_s: float | None) -> _Quality:
     if isinstance(run, EstimateRun):
-        return _Quality(has_every_cost=True, realism=1)
-    custom = run.manifest.custom
+        return _Quality(decides_rate=False, has_every_cost=True, realism=1)
     summary = sweep_results.summarise(run)
     costs = [
-        "p50" in valid_among(configuration.added_ms)
+        # An overload is a clear result too, which no quieter sweep may hide.
+        "p50" in valid_among(configuration.added_ms) or configuration.kept_up in {"no", "doubtful"}
         for configuration in summary.configurations
         if configuration.k > summary.configurations[0].k
     ]
     return _Quality(
+        decides_rate=decides_rate(run, rate_per_s),
         has_every_cost=bool(costs) and all(costs) and not summary.doubt,
-        realism=2 if custom and not custom.is_built_in else 0,
+        realism=2 if is_users_own(run) else 0,
     )
 
 
-def _why_outranked(run: CostRun, winner: CostRun, history: Sequence[Origin]) -> Obstacle:
+def _why_outranked(
+    run: CostRun, winner: CostRun, history: Sequence[Origin], quality: Callable[[CostRun], _Quality]
+) -> Obstacle:
     if elsewhere := _why_elsewhere(origin_of(run), history):
         return elsewhere
     name = origin_of(winner).run
-    ours = _quality(run)
-    theirs = _quality(winner)
+    ours, theirs = quality(run), quality(winner)
+    if theirs.decides_rate and not ours.decides_rate:
+        return Obstacle(Why.OUTRANKED, f"only {name} decides your rate")
     if theirs.has_every_cost and not ours.has_every_cost:
         return Obstacle(Why.OUTRANKED, f"only {name} has a clear cost for every k")
     if ours < theirs:

@@ -22,6 +22,8 @@ from orchestration.config.rehearsal import Fault
 from orchestration.config.requirements import Requirement
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.findings.configurations import Configuration
+from orchestration.findings.figure import Figure
+from orchestration.findings.keeping_up import KeptUp
 from orchestration.text import plural
 
 Answer = Literal["met", "missed", "unknown"]
@@ -54,6 +56,26 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
     why: str
     limited_by: str = ""
     is_breached: bool = False
+
+
+class Load(msgspec.Struct, frozen=True):
+    """The load of a sweep of the user's own workload at one k.
+
+    Attributes:
+        rate: tasks per second if the workload has ``requests_per_task``; otherwise requests.
+        kept_up: as in the sweep's configuration.
+        is_closed: whether that is the rate which a closed loop achieved.
+    """
+
+    rate: float
+    kept_up: KeptUp
+    is_closed: bool = False
+
+    def sustains(self, rate: float) -> bool:
+        return self.kept_up == "yes" and rate <= self.rate
+
+    def fails(self, rate: float) -> bool:
+        return self.kept_up == "no" and rate >= self.rate
 
 
 class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -180,6 +202,10 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         protection: the answer to whether k prevents data loss, whatever the requirements.
         lacks_only_failovers: whether further failovers without loss in ``chaos`` would make every
             answer ``met``.
+        load: the load of the sweep, if that ran the user's own workload.
+        loaded_ms: if the user's rate is above that load, the latencies of a search at that rate or
+            above.
+        sustains: the answer to whether k sustains the user's rate; None if that is not tested.
     """
 
     engine: str
@@ -200,6 +226,9 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     observations: list[Observation] = []
     protection: Answer = UNKNOWN
     lacks_only_failovers: bool = False
+    load: Load | None = None
+    loaded_ms: dict[str, Figure] = {}
+    sustains: Answer | None = None
 
     def evidence(self, quantity: str) -> Evidence | None:
         return evidence_of(self.observations, quantity)
@@ -251,10 +280,17 @@ class OwnWorkload(msgspec.Struct, frozen=True):
     Attributes:
         description: for example "the pgbench script tpcb-like".
         noun: the word for its requests, such as "transaction".
+        requests_per_task: only if a run scheduled the tasks of plain Locust users. Rates then count
+            tasks.
     """
 
     description: str
     noun: str
+    requests_per_task: float | None = None
+
+    @property
+    def rate_unit(self) -> str:
+        return f"{plural(self.noun if self.requests_per_task is None else 'task')}/s"
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
@@ -311,8 +347,8 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def rate_unit(self) -> str:
-        """The unit of the maximum throughput."""
-        searched = {option.engine for option in self.options if option.sustained}
+        """The unit of the maximum throughput, and of the user's rate."""
+        searched = {option.engine for option in self.options if option.sustained or option.load}
         return " or ".join(sorted({rate_unit_of(self.workloads.get(name)) for name in searched}))
 
     @property
@@ -348,10 +384,16 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def rate_needed(self) -> float | None:
-        """The user's writes/s; None if unknown, or if no search was made."""
-        has_search = any(option.sustained for option in self.options)
-        return self.conditions.writes_per_s if has_search else None
+        """The rate that a k must sustain; None if it is unknown, or if the load was synthetic.
+
+        Unless the user states one, it is that of a sweep which some k could not keep up with.
+        """
+        if stated := self.conditions.writes_per_s:
+            is_tested = any(option.sustained or option.load for option in self.options)
+            return stated if is_tested else None
+        loads = (option.load for option in self.options if option.load)
+        return next((load.rate for load in loads if load.kept_up in {"no", "doubtful"}), None)
 
 
 def rate_unit_of(own: OwnWorkload | None) -> str:
-    return f"{plural(own.noun) if own else 'writes'}/s"
+    return own.rate_unit if own else "writes/s"

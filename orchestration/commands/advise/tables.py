@@ -14,6 +14,7 @@ from orchestration.commands.advise.evidence import (
     evidence_of,
     of_quantity,
 )
+from orchestration.commands.advise.load import is_paced
 from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN
 from orchestration.commands.chaos.results import (
     downtimes_in_words,
@@ -165,7 +166,8 @@ def _failovers(advice: Advice) -> Table:
 def _performance(advice: Advice) -> Table:
     options = advice.options
     p99 = [cost_of(option, "p99", advice.requests.get(option.engine, "")) for option in options]
-    changes = [option.latency.throughput if option.latency else None for option in options]
+    swept = [option.latency for option in options]
+    changes = [each.throughput if each and not is_paced(each) else None for each in swept]
     throughputs = [percent_change(change)[0] if change else ABSENT for change in changes]
     columns = [Column("throughput change", throughputs), *_rates(options, advice.rate_unit)]
     if any(cost.added and option.k for cost, option in zip(p99, options, strict=True)):

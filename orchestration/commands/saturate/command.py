@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from dataclasses import dataclass, replace
 from functools import partial
@@ -10,14 +11,24 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.search import Attempt, Next, next_step, trials_to_find
+from orchestration.analysis.stats import least_share
 from orchestration.commands.saturate.results import ANSWERS, rate_in_words
 from orchestration.config import limits
-from orchestration.config.goal import make_goal
-from orchestration.config.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTrial, Scenario
+from orchestration.config.goal import FIRST_TASKS_PER_S, make_goal
+from orchestration.config.scenario import (
+    BURN_IN,
+    REPORT_S,
+    TRIAL_OVERHEAD_S,
+    PlannedTrial,
+    Scenario,
+)
+from orchestration.errors import QuorumeterError
 from orchestration.findings import wording
 from orchestration.findings.foreseen import foreseen
+from orchestration.findings.threshold_results import why_no_request
 from orchestration.findings.validity import check_slo, for_slo
 from orchestration.runner.benchmark import begin, resolve, run_benchmark
+from orchestration.runner.burn_in import check_workload_runs
 from orchestration.runner.output import print_plan
 from orchestration.runner.progress import announcement
 from orchestration.runs.folder import SATURATE
@@ -38,6 +49,9 @@ if TYPE_CHECKING:
 
 # The announcement estimates how long it takes to find this rate, as an example.
 EXAMPLE_RATE_PER_S = 5_000.0
+EXAMPLE_TASKS_PER_S = 100.0
+# The burn-in of an application measures about this many tasks.
+BURN_IN_TASKS = 50
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,28 +65,37 @@ class SaturateRequest:
     """
 
     sweep: SweepRequest
-    objective: str
+    objective: str | None
     precision: float
     confirm: int
 
 
 def plan_run(request: SaturateRequest, *, fresh_seed: int) -> tuple[Scenario, Goal]:
     """The scenario and the goal of a request; asks an attached cluster for its followers."""
-    scenario = resolve(request.sweep, fresh_seed=fresh_seed, needs_rate=True)
+    # Any rate selects an open loop. The first one is known only with the goal.
+    at_a_rate = replace(request.sweep, rate_per_s=request.sweep.rate_per_s or FIRST_TASKS_PER_S)
+    scenario = resolve(at_a_rate, fresh_seed=fresh_seed)
     if scenario.custom is not None:
         scenario = replace(scenario, name=f"{scenario.name}-{scenario.custom.run_name}")
-    goal = make_goal(
+    goal = _goal_of(request, scenario)
+    scenario = replace(scenario, rate_per_s=goal.search.first_rate_per_s)
+    first_s = goal.confirm_duration_s(scenario, goal.search.first_rate_per_s)
+    for sentence in foreseen(replace(scenario, thresholds=(goal.objective,), duration_s=first_s)):
+        print_problem(sentence)
+    return scenario, goal
+
+
+def _goal_of(request: SaturateRequest, scenario: Scenario, per_arrival: float = 1.0) -> Goal:
+    return make_goal(
         scenario,
         request.objective,
         precision=request.precision,
         confirm=request.confirm,
         start_per_s=request.sweep.rate_per_s,
+        may_lengthen=scenario.custom is not None and request.sweep.duration_s is None,
+        samples_per_arrival=per_arrival,
         say=print_problem,
     )
-    scenario = replace(scenario, rate_per_s=goal.search.first_rate_per_s)
-    for sentence in foreseen(replace(scenario, thresholds=(goal.objective,))):
-        print_problem(sentence)
-    return scenario, goal
 
 
 def saturate(request: SaturateRequest, output: OutputOptions, *, fresh_seed: int) -> int:
@@ -85,18 +108,18 @@ def saturate(request: SaturateRequest, output: OutputOptions, *, fresh_seed: int
             run_type=SATURATE,
             saturation=msgspec.to_builtins(goal),
         )
-        longest_s = _duration_s(scenario, goal, confirming=goal.search.most_trials)
+        longest_s = _longest_s(scenario, goal)
         subject = f"the maximum throughput at {count(len(goal.quorums), 'write quorum')}"
         duration = f"{announcement(subject, longest_s, at_most=True)} {_example(scenario, goal)}"
         benchmark = replace(benchmark, announcement=duration)
-        return run_benchmark(benchmark, partial(search, goal), guard, output)
+        return run_benchmark(benchmark, partial(_measure, request, goal), guard, output)
 
 
 def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
     """Print what would be done and the longest time that it takes; start nothing."""
     scenario, goal = plan_run(request, fresh_seed=fresh_seed)
     most = goal.search.most_trials
-    longest_s = _duration_s(scenario, goal, confirming=most)
+    longest_s = _longest_s(scenario, goal)
     plan = {
         "scenario": scenario.as_dict(),
         "clusters": msgspec.to_builtins(scenario.clusters()),
@@ -114,7 +137,7 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
         f"Workload: {workload}.\n"
         f"SLO: {goal.objective}.\n"
         f"Rates: {rate_in_words(rates.lowest_rate_per_s)} to "
-        f"{rate_in_words(rates.highest_rate_per_s)} requests/s, starting at "
+        f"{rate_in_words(rates.highest_rate_per_s)} {scenario.rate_unit}, starting at "
         f"{rate_in_words(rates.first_rate_per_s)}, to within {exact(100 * rates.precision)}%.\n"
         f"Trials: at most {most} per k, including {rates.confirm} to confirm.\n"
         f"Seed: {scenario.seed}.\n"
@@ -125,25 +148,69 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
 
 def _example(scenario: Scenario, goal: Goal) -> str:
     """Return how long an ordinary search takes, which is far less than the longest one."""
-    trials = trials_to_find(goal.search, EXAMPLE_RATE_PER_S)
-    confirming = goal.search.confirm
-    duration_s = _duration_s(scenario, goal, confirming=confirming, searching=trials - confirming)
+    rate_per_s = EXAMPLE_TASKS_PER_S if scenario.has_plain_users else EXAMPLE_RATE_PER_S
+    trials, confirming = trials_to_find(goal.search, rate_per_s), goal.search.confirm
+    measured_s = confirming * goal.confirm_duration_s(scenario, rate_per_s)
+    measured_s += (trials - confirming) * goal.search_duration_s(scenario, rate_per_s)
+    duration = limits.format_duration(_duration_s(scenario, goal, trials, measured_s))
     return (
-        f"If every k sustains {exact(EXAMPLE_RATE_PER_S)} requests/s, the search needs "
-        f"{count(trials, 'trial')} per k and about {limits.format_duration(duration_s)}."
+        f"If every k sustains {exact(rate_per_s)} {scenario.rate_unit}, the search needs "
+        f"{count(trials, 'trial')} per k and about {duration}."
     )
 
 
-def _duration_s(scenario: Scenario, goal: Goal, *, confirming: int, searching: int = 0) -> float:
+def _longest_s(scenario: Scenario, goal: Goal) -> float:
+    trials = goal.search.most_trials
+    trial_s = goal.confirm_duration_s(scenario, goal.search.first_rate_per_s)
+    return _duration_s(scenario, goal, trials, trials * trial_s)
+
+
+def _duration_s(scenario: Scenario, goal: Goal, trials: int, measured_s: float) -> float:
     """About how long this many trials per k take, from the cluster's start to the report."""
-    overhead_s = (confirming + searching) * (scenario.warmup_s + TRIAL_OVERHEAD_S)
-    measured_s = confirming * (scenario.duration_s or 0.0)
-    measured_s += searching * goal.search_duration_s(scenario, EXAMPLE_RATE_PER_S)
+    overhead_s = trials * (scenario.warmup_s + TRIAL_OVERHEAD_S)
     return scenario.start_s + (overhead_s + measured_s) * len(goal.quorums) + REPORT_S
 
 
 # --------------------------------------------------------------------------------------------------
 # The search itself: one trial after the other, on one cluster.
+
+
+def _measure(request: SaturateRequest, goal: Goal, measurement: Measurement) -> None:
+    if measurement.scenario.has_plain_users:
+        goal = _after_burn_in(request, goal, measurement)
+    search(goal, measurement)
+
+
+def _after_burn_in(request: SaturateRequest, goal: Goal, measurement: Measurement) -> Goal:
+    """Warm up an application, and return the goal for the requests that its tasks really send."""
+    scenario = measurement.scenario
+    rate_per_s = goal.search.first_rate_per_s
+    duration_s = scenario.duration_s or 0.0
+    if not goal.threshold.request:
+        duration_s = min(duration_s, math.ceil(BURN_IN_TASKS / rate_per_s))
+    trial = PlannedTrial(
+        block=0,
+        k=goal.quorums[0],
+        seed=scenario.seed,
+        ack=scenario.acks[0],
+        attempt=BURN_IN,
+        duration_s=duration_s,
+    )
+    row = measurement.run(trial)
+    measurement.set_aside(trial, row)
+    measurement.check_leader()
+    check_workload_runs(scenario, row)
+    tasks, samples = row.tasks.total if row.tasks else 0, for_slo(row, goal.threshold).headline_ok
+    if goal.threshold.request and not samples:
+        problem = why_no_request(goal.threshold, [row]) or "none of them succeeded"
+        raise QuorumeterError(
+            f"The SLO cannot be measured, because {problem}. If that request is rare, pass a "
+            "higher --start."
+        )
+    if 0 < samples < tasks - math.sqrt(tasks):
+        goal = _goal_of(request, scenario, least_share(samples, tasks))
+        measurement.record(saturation=msgspec.to_builtins(goal))
+    return goal
 
 
 def search(goal: Goal, measurement: Measurement) -> None:
@@ -156,7 +223,7 @@ def search(goal: Goal, measurement: Measurement) -> None:
     attempts: dict[int, list[Attempt]] = {k: [] for k in goal.quorums}
     shuffler = random.Random(measurement.scenario.seed)  # noqa: S311 - reproducible, no secret
     most = goal.search.most_trials
-    longest_s = _duration_s(measurement.scenario, goal, confirming=most)
+    longest_s = _longest_s(measurement.scenario, goal)
     with measurement.progress.running(len(goal.quorums) * most, expected_s=longest_s, at_most=True):
         while block := _find(goal, measurement, attempts):
             shuffler.shuffle(block)
@@ -168,11 +235,14 @@ def search(goal: Goal, measurement: Measurement) -> None:
 def _find(goal: Goal, measurement: Measurement, attempts: Mapping[int, list[Attempt]]) -> list[int]:
     """Search until each k has a rate to confirm or is done; return those that have one.
 
-    Each search begins at the result of the k before, since their results are mostly close.
+    Each search begins at the result of the k before, since their results are mostly close. That of
+    an application tries the first rate before, so that each k has a latency without a queue.
     """
     guess: int | None = None
     open_ks = []
     for k, tried in attempts.items():
+        if measurement.scenario.has_plain_users and not tried:
+            _try(goal, measurement, k, tried, Next(0, "search"))
         while isinstance(step := next_step(goal.search, tried, guess), Next):
             if step.purpose != "search":
                 open_ks.append(k)
@@ -185,14 +255,14 @@ def _find(goal: Goal, measurement: Measurement, attempts: Mapping[int, list[Atte
 def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], step: Next) -> None:
     scenario = measurement.scenario
     rate_per_s = goal.search.rate_per_s(step.rung)
-    is_search = step.purpose == "search"
+    duration_of = goal.search_duration_s if step.purpose == "search" else goal.confirm_duration_s
     trial = PlannedTrial(
         block=len(attempts),
         k=k,
         seed=(scenario.seed + len(attempts)) % (limits.SEED.high + 1),
         ack=scenario.acks[0],
         rate_per_s=rate_per_s,
-        duration_s=goal.search_duration_s(scenario, rate_per_s) if is_search else None,
+        duration_s=duration_of(scenario, rate_per_s),
     )
     row = measurement.measure(trial)
     measurement.check_leader()

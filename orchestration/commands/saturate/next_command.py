@@ -10,6 +10,7 @@ from orchestration.config import limits
 from orchestration.findings import causes
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
 from orchestration.runs.engines import recorded_engine
+from orchestration.runs.reasons import Code
 from orchestration.runs.records import Run, TrialRow
 
 CANNOT_MEASURE: Final = (
@@ -33,6 +34,10 @@ def suggest(run: Run, results: Sequence[QuorumResult]) -> Suggestion:
         return Suggestion(CANNOT_MEASURE if any(result.limited_by for result in results) else "")
     manifest = run.manifest
     command = repeatable(manifest.command, "saturate")
+    if manifest.scenario.get("users") and any(row.cause.code == Code.FEW_USERS for row in lagging):
+        return repeat(
+            "Repeat the search with as many users as it needs", command, {"--users": None}
+        )
     if shell.value_of(manifest.command, "--expect-workers"):
         workers = min(2 * lagging[0].processes, limits.PROCESSES.high)
         advice = "Repeat the search with more workers, each on a core of its own"
@@ -46,7 +51,7 @@ def suggest(run: Run, results: Sequence[QuorumResult]) -> Suggestion:
     uses_pgbench = manifest.custom is not None and manifest.custom.kind == "pgbench"
     if uses_pgbench:
         sentences.remove(USE_WORKERS)
-    elif recorded_engine(manifest.engine).pgbench:
+    elif recorded_engine(manifest.engine).pgbench and not lagging[0].tasks:
         sentences.append(USE_PGBENCH)
     return Suggestion(" ".join(sentences))
 

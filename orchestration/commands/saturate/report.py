@@ -30,7 +30,7 @@ from orchestration.report.document import (
     Table,
     words,
 )
-from orchestration.report.incidents import incidents
+from orchestration.report.incidents import incidents, mix_warnings
 from orchestration.report.markup import literal, printable
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
@@ -71,7 +71,12 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
         ),
         table=_main_table(summary),
         warnings=suggestion.after(
-            [*flushes, *at_final_rates(search, summary), *_warnings(summary)]
+            [
+                *flushes,
+                *mix_warnings(search.run),
+                *at_final_rates(search, summary),
+                *_warnings(summary),
+            ]
         ),
         next_command=suggestion.command,
         details=[
@@ -180,6 +185,11 @@ def _main_table(summary: SaturationSummary) -> Table:
         Column("k", [str(result.k) for result in results], is_key=True),
         Column(f"max {summary.rate_unit}", rates),
     ]
+    if summary.counts_tasks:
+        achieved = [result.point.achieved_rate if result.point else None for result in results]
+        columns.append(
+            Column("requests/s", [*map(saturate_results.rate_in_words, achieved)], rank=1)
+        )
     if len(results) > 1:
         columns.append(Column(f"vs k={base.k}", shares))
     columns += [
@@ -200,8 +210,14 @@ def _rates_table(run: Run, summary: SaturationSummary, objective: Threshold) -> 
     tried = [(result.k, point) for result in summary.results for point in result.points]
     columns = [
         Column("k", [str(k) for k, _ in tried]),
-        Column("offered/s", [saturate_results.rate_in_words(point.rate) for _, point in tried]),
-        Column("achieved/s", [fixed(point.achieved_rate, 1) for _, point in tried]),
+        Column(
+            "tasks/s" if summary.counts_tasks else "offered/s",
+            [saturate_results.rate_in_words(point.rate) for _, point in tried],
+        ),
+        Column(
+            "requests/s" if summary.counts_tasks else "achieved/s",
+            [fixed(point.achieved_rate, 1) for _, point in tried],
+        ),
         *(_latency_column(run, tried, name) for name in dict.fromkeys(("p50", summary.quantity))),
         Column("store CPU per request (µs)", [fixed(point.store_cpu_us, 0) for _, point in tried]),
         Column(
@@ -257,7 +273,9 @@ def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: Quoru
     for point in result.points:
         latency = _latency(run, result.k, point, summary.quantity)
         if latency and point.achieved_rate:
-            curve.append((point.achieved_rate, latency.value))
+            curve.append(
+                (point.rate if summary.counts_tasks else point.achieved_rate, latency.value)
+            )
             is_max = point.rate == result.rate and not result.reason
             fill = "white" if latency.mark or (is_max and result.limited_by) else colour
             marker, size = ("D", 11) if is_max else ("o", 5)

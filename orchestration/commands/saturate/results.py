@@ -55,7 +55,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     """One rate that was tried at one k, and what its trials measured.
 
     Attributes:
-        rate: offered requests per second.
+        rate: offered requests, or tasks, per second.
         achieved_rate: successful requests per second.
         answer: ``met``, ``missed``, ``generator-bound`` (the load generator was too slow) or
             ``void`` (the trials do not count).
@@ -157,7 +157,8 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
         limit_ms: its limit, for example 50.
         precision: the relative difference between neighboring rates.
         results: one per k.
-        unit: only for a custom workload: what the rates count, ``request`` or ``transaction``.
+        unit: only for a custom workload: what the rates count: ``request``, ``transaction``, or
+            ``task`` for plain Locust users.
     """
 
     schema: int = SCHEMA
@@ -180,6 +181,10 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     headline: str
     results: list[QuorumResult]
     unit: str | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def counts_tasks(self) -> bool:
+        return self.unit == "task"
 
     @property
     def rate_unit(self) -> str:
@@ -221,7 +226,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         sentence="",
         headline="",
         results=results,
-        unit=wording.request_noun(manifest) if manifest.custom else msgspec.UNSET,
+        unit=wording.rate_noun(manifest) if manifest.custom else msgspec.UNSET,
     )
     return replace(summary, sentence=_sentence(summary), headline=_headline(summary))
 
@@ -468,7 +473,7 @@ def title(summary: SaturationSummary) -> str:
         return f"The highest rate that meets {objective} is unknown"
     followers = count(result.k, recorded_engine(summary.engine).follower_noun)
     mode = f"Waiting for {followers}" if result.k else "With asynchronous replication"
-    subject = f"{mode} (k={result.k}), the cluster"
+    subject = f"{mode} (k={result.k}), the {'application' if summary.counts_tasks else 'cluster'}"
     if result.found == "none":
         lowest = rate_in_words(result.next_rate)
         return f"{subject} does not meet {objective}, even at {lowest} {unit}"
@@ -502,6 +507,8 @@ def _finding(summary: SaturationSummary) -> str:
 def _headline(summary: SaturationSummary) -> str:
     result = _subject(summary)
     base = summary.results[0]
+    if summary.counts_tasks and result and result.share_is != "exact" and base is not result:
+        return f"{_finding(summary)}.{_baseline(base, summary)}"
     if result is None or result.share_is != "exact" or result.breach or base.breach:
         return f"{_finding(summary)}."
     if effect_on_rate(result, base) == "noisy":
@@ -509,13 +516,21 @@ def _headline(summary: SaturationSummary) -> str:
     return f"{title(summary)}. That is {result.share:.0%} of the throughput at k={base.k}."
 
 
+def _baseline(base: QuorumResult, summary: SaturationSummary) -> str:
+    """Return a sentence on the smallest k, whose limit is often that of the machine."""
+    if base.found == "unknown" or not base.rate or base.breach:
+        return ""
+    bound = "at least " if _is_lower_bound(base) else ""
+    return f" At k={base.k}, it sustains {bound}{rate_in_words(base.rate)} {summary.rate_unit}."
+
+
 def describe_search_limit(result: QuorumResult) -> str:
-    """Return a clause on what ended the search: "the store missed the SLO at 912/s"."""
+    """Return a clause on what ended the search: "the SLO was missed at 912/s"."""
     if not result.next_rate:
         return "no higher rate was tested"
     rate = f"{rate_in_words(result.next_rate)}/s"
     if result.found in {"sustained", "none"}:
-        return f"the store missed the SLO at {rate}"
+        return f"the SLO was missed at {rate}"
     if result.next_point and result.next_point.answer == "generator-bound":
         return f"the load generator could not keep up at {rate}"
     return f"the trials at {rate} were inconclusive"

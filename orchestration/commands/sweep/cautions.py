@@ -14,7 +14,7 @@ from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import marks, sections
 from orchestration.report.document import Caution, Judgement
-from orchestration.report.incidents import incidents, often_failing
+from orchestration.report.incidents import incidents, mix_warnings, often_failing
 from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
@@ -41,13 +41,17 @@ def status(summary: Summary) -> Judgement:
         configuration.key
         for configuration in configurations
         if _is_doubtful(configurations, configuration, "mean")
+        or configuration.kept_up == "doubtful"
     ]
+    keys = [configuration.key for configuration in configurations]
+    if overloaded := [each.key for each in configurations if each.kept_up == "no"]:
+        return Judgement(
+            "Measurement", f"overload at {wording.listed(overloaded, among=keys)}", "bad"
+        )
     if summary.doubt:
         text = f"inconclusive ({DOUBTS[summary.doubt]})"
     elif doubtful:
-        text = (
-            f"doubtful latency at {wording.listed(doubtful, among=[c.key for c in configurations])}"
-        )
+        text = f"doubtful latency at {wording.listed(doubtful, among=keys)}"
     elif _has_hidden_costs(configurations):
         text = "inconclusive (busy machine)"
     else:
@@ -174,6 +178,7 @@ def _conditions(
     yield from marks.origin_notes(each.shown_ms.get("mean") for each in configurations)
     yield from map(Caution, wording.flush_warnings(manifest))
     yield from _incidents(run, configurations)
+    yield from mix_warnings(run)
     if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):
         trials = count(sum(bool(row.own_exit_code) for row in run.rows), "trial")
         yield Caution(

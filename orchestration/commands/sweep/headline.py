@@ -9,6 +9,7 @@ from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import effect_of
 from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.requests import names_by_cost
+from orchestration.config.limits import format_quorums
 from orchestration.findings import wording
 from orchestration.findings.configurations import (
     Operation,
@@ -21,12 +22,13 @@ from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
 from orchestration.runs.records import WRITE
-from orchestration.text import count, decimals_for, fixed, latency_decimals, plural
+from orchestration.text import count, decimals_for, exact, fixed, latency_decimals, plural
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from orchestration.findings.configurations import Configuration
+    from orchestration.findings.keeping_up import KeptUp
     from orchestration.runs.records import Manifest, Run, TrialRow
 
 
@@ -81,6 +83,8 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     main = main_configuration(configurations, run.manifest)
     if main is None:
         return "The run ended before it had a result", ""
+    if overload := _overload(run, same_except_k(configurations, main)):
+        return overload
     baseline = same_except_k(configurations, main)[0]
     engine = wording.engine_of(run.manifest)
     labels = [f"k={main.k}"]
@@ -108,7 +112,45 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     if change := throughput_change(trials, [row for row in run.rows if baseline.has(row)]):
         return latency, _throughput(change, noun)
     delays = f", with {wording.delays(trials[0])}" if any(trials[0].delay_ms or ()) else ""
-    return latency, f"The load was {wording.load(trials[0], noun)}{delays}"
+    return latency, f"The load was {_load(trials[0], main, noun)}{delays}"
+
+
+def _load(trial: TrialRow, configuration: Configuration, noun: str) -> str:
+    """Return "20 tasks/s (31.4 requests/s)"; a task can send any number of requests."""
+    text = wording.load(trial, noun)
+    if configuration.tasks and (rate := configuration.offered_rate):
+        text += f" ({fixed(rate, decimals_for([rate]))} requests/s)"
+    return text
+
+
+def _overload(run: Run, configurations: Sequence[Configuration]) -> tuple[str, str] | None:
+    """Return the headline if a user's own workload fell behind its rate at any k."""
+
+    def with_answer(answer: KeptUp) -> list[Configuration]:
+        return [each for each in configurations if each.kept_up == answer]
+
+    def named(some: Sequence[Configuration], singular: str, several: str) -> str:
+        quorums = format_quorums(each.k for each in some)
+        return f"k={quorums} {singular if len(some) == 1 else several}"
+
+    failing, sustaining = with_answer("no"), with_answer("yes")
+    if not (behind := failing or with_answer("doubtful")):
+        return None
+    rate = f"{exact(behind[0].rate or 0.0)} {plural(wording.rate_noun(run.manifest))}/s"
+    title = f"{named(behind, 'may', 'may')} not sustain {rate}, because a backlog grew"
+    if failing:
+        title = f"{named(behind, 'does', 'do')} not sustain {rate}"
+    clauses = []
+    if sustaining:
+        requests_per_s = sustaining[0].achieved_rate or 0.0
+        amount = f"{fixed(requests_per_s, decimals_for([requests_per_s]))} requests/s"
+        sustains = f"{named(sustaining, 'sustains', 'sustain')} that rate"
+        clauses.append(f"{sustains} ({amount})" if sustaining[0].tasks else sustains)
+    names = names_by_cost(behind[:1], behind[0])
+    slowest = next((name for name in names if _has_cost(name, behind[0])), None)
+    if slowest and len(names) > 1 and sustaining:
+        clauses.append(f"{code(shortened(slowest, 80))} slows most")
+    return title, ", and ".join(clauses)
 
 
 def _has_cost(name: str, main: Configuration) -> bool:

@@ -26,6 +26,7 @@ from orchestration.findings import causes, wording
 from orchestration.load.contract.passwords import has_password
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
 from orchestration.runner.pilot import duration_at
+from orchestration.runs.reasons import Code
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -48,6 +49,8 @@ def suggest(
     run: Run, configurations: Sequence[Configuration], *, needs_p99: bool = False
 ) -> Suggestion:
     """Return how to measure what the load generator or a busy machine has hidden."""
+    if is_overloaded_application(configurations):
+        return suggest_search(run)
     cores = causes.usable_cores(run.manifest.machine)
     delay = causes.separating_delay(run.manifest.cluster, run.rows, cores)
     most_per_s = _highest_rate_with(delay, run) if delay else math.inf
@@ -69,6 +72,22 @@ def suggest(
     return Suggestion(_why_no_command(run))
 
 
+def is_overloaded_application(configurations: Sequence[Configuration]) -> bool:
+    return any(each.tasks and each.kept_up in {"no", "doubtful"} for each in configurations)
+
+
+def suggest_search(run: Run) -> Suggestion:
+    """Return the search on the cluster and the workload of a sweep."""
+    advice = "To find the rate that each k sustains, run"
+    if (words := repeatable(run.manifest.command, "sweep")) is None:
+        return Suggestion(f"{advice} `quorumeter saturate`.")
+    words = [word for word in words[2:] if word not in {"--strict", "--durable"}]
+    only_of_sweep = dict.fromkeys(("--rate", "--users", "--trials", "--duration", "--threshold"))
+    if run.rows[0].tasks:
+        del only_of_sweep["--users"]
+    return repeat(advice, ["quorumeter", "saturate", *words], only_of_sweep)
+
+
 def _highest_rate_with(delay: causes.Delay, run: Run) -> float:
     """A simulated delay takes CPU time, and a user's transactions may hold a lock during it."""
     return MS_PER_S // (2 * delay.longest_ms) if run.manifest.custom else RATE_CEILINGS[0]
@@ -77,8 +96,10 @@ def _highest_rate_with(delay: causes.Delay, run: Run) -> float:
 def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, dict[str, object]]:
     """Return a load within the next ceiling, in words and as options; nothing after the last."""
     first, custom = run.rows[0], run.manifest.custom
+    if first.tasks:
+        return "", {}  # the rate is the user's question, so another one would not answer it
     if custom and custom.kind == "locust":
-        # These users cannot follow a fixed rate, and each load process needs one.
+        # Each load process needs a user.
         ceilings = [max(users, first.processes) for users in USER_CEILINGS]
         if fewer := [users for users in ceilings if users < (first.users or 1)]:
             return "with fewer users", {"--users": fewer[0]}
@@ -102,6 +123,8 @@ def _lower_load(run: Run, quiet_per_s: float, *, needs_p99: bool) -> tuple[str, 
 
 
 def _why_no_command(run: Run) -> str:
+    if any(row.cause.code == Code.FEW_USERS for row in run.rows):
+        return ""  # the warning has the remedy
     if any(row.status == "saturated" for row in run.rows):
         return "The cluster cannot sustain this rate, so it has no steady latency."
     if run.manifest.cluster.attached:

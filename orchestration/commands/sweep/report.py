@@ -160,6 +160,10 @@ OPEN_LOOP: Final = (
     "It runs from a request's scheduled start to its response, so a stall counts in full. The "
     "uncorrected latency is what clients would measure if each waited for its last response."
 )
+SCHEDULED_TASKS: Final = (
+    "The locustfile's {users} users took tasks from a schedule. A task's first request is timed "
+    "from when the task was due, so a stall counts in full. Locust's own reports omit that wait."
+)
 CLOSED_LOOP: Final = (
     "Each client waited for a response before its next request. A higher k therefore lowers the "
     "rate, and high percentiles understate stalls (coordinated omission)."
@@ -177,6 +181,8 @@ def method(run: Run) -> Terms:
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
         "Tables": f"{LEGEND} A marked difference can err in either direction.",
     }
+    if users := sorted(row.tasks.users for row in run.rows if row.tasks):
+        terms["Latency"] = SCHEDULED_TASKS.format(users=span(map(exact, (users[0], users[-1]))))
     if not run.manifest.custom:
         terms["Predicted latency"] = (
             "This is the wait for the k-th acknowledgment if only the links take time. The "

@@ -66,7 +66,7 @@ def names_by_cost(configurations: Sequence[Configuration], main: Configuration |
             return False, -math.inf
         # A request must not drop out of sight because it also fails.
         is_real = latency_effect(operations[name], "mean") == "higher" or added.mark == TOO_LOW
-        return is_real, added.value
+        return is_real, operations[name].slowdown_ms or 0.0
 
     names = sorted({name for configuration in configurations for name in configuration.operations})
     return sorted(names, key=added_ms, reverse=True)

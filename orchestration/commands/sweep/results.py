@@ -17,7 +17,7 @@ from orchestration.commands.sweep.headline import (
     many_failures,
     same_except_k,
 )
-from orchestration.commands.sweep.next_command import suggest
+from orchestration.commands.sweep.next_command import is_overloaded_application, suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.commands.sweep.requests import with_rare_names_pooled
 from orchestration.errors import OF_VERDICT, ExitCode
@@ -130,7 +130,8 @@ def summarise(run: Run) -> Summary:
     failures = many_failures(run, configurations)
     text = " ".join(f"{sentence}." for sentence in (title, second, failures) if sentence)
     was_busy = main and not doubt and (is_hidden or _was_busy(run, configurations, main))
-    advice, command = suggest(run, configurations) if was_busy else Suggestion()
+    needs_advice = was_busy or is_overloaded_application(configurations)
+    advice, command = suggest(run, configurations) if needs_advice else Suggestion()
     guarantees = []
     # A run in which replicas differ has refuted what its write quorum should guarantee.
     if main and not doubt and verdict != "violated":

@@ -12,23 +12,23 @@ trials until one is fast would bias the results in its favor.
 from __future__ import annotations
 
 import math
-from collections import Counter, deque
+from collections import deque
 from dataclasses import replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep.quick import measure_quickly
 from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
-from orchestration.errors import QuorumeterError
+from orchestration.runner.burn_in import check_workload_runs
 from orchestration.runner.pilot import run_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.reasons import Code
-from orchestration.text import count, series
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from orchestration.config.scenario import PlannedTrial, Scenario
+    from orchestration.config.scenario import PlannedTrial
     from orchestration.runner.measurement import Measurement
     from orchestration.runs.records import TrialRow
 
@@ -37,7 +37,6 @@ MOST_REPEATS: Final = 2
 REPEATED_SHARE: Final = 0.2
 """The most repeats, as a fraction of the planned trials. If more trials are distorted, the machine
 is unsuitable for the measurement, and the report should say so."""
-NAMED_ERRORS: Final = 3
 
 
 def in_plan_order(measurement: Measurement) -> None:
@@ -64,34 +63,9 @@ def in_plan_order(measurement: Measurement) -> None:
                 row = measurement.run(trial)
                 measurement.set_aside(trial, row)
                 measurement.check_leader()
-                _check_workload_runs(scenario, row)
+                check_workload_runs(scenario, row)
         for _, block in groupby(missing, key=lambda trial: trial.block):
             _measure_block(measurement, block, most_repeats)
-
-
-def _check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
-    """End the run if a user's workload fails completely, because every trial would be invalid."""
-    if scenario.custom is None:
-        return
-    name, cause = scenario.custom.name, burn_in.cause
-    if cause.code == Code.LOAD_FAILED:
-        raise QuorumeterError(
-            f"The run was stopped, because {name} failed in the burn-in trial. "
-            f"{str(cause.values['text']).removesuffix('.')}."
-        )
-    if cause.code != Code.NO_SUCCESS:
-        return
-    if errors := Counter(burn_in.errors).most_common(NAMED_ERRORS):
-        causes = series(f"{code} ({times:,})" for code, times in errors)
-        raise QuorumeterError(
-            f"The run was stopped, because every request of {name} failed in the burn-in trial: "
-            f"{causes}."
-        )
-    if burn_in.duration_s == scenario.duration_s:  # otherwise a longer trial may yet see one
-        raise QuorumeterError(
-            f"The run was stopped, because {name} completed no request in the measured time of the "
-            "burn-in trial. Check that its tasks send requests, or pass a longer --duration."
-        )
 
 
 def _measure_block(
@@ -128,7 +102,7 @@ def is_distorted(row: TrialRow) -> bool:
     if row.status == "invalid":
         # Without a single planned request, the load process left no result.
         return row.cause.code == Code.ENDED_EARLY or not row.offered
-    if row.cause.code == Code.CONNECTION_LIMIT:
-        return False  # a repeat would have no more connections
+    if row.cause.code in {Code.CONNECTION_LIMIT, Code.FEW_USERS}:
+        return False  # a repeat would have no more of them
     # The database's own work during a stall, or the flood after it, can fill the cores.
     return row.status in {"machine-bound", "generator-bound"} and not row.stall_ms

@@ -42,7 +42,7 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     nouns = plural(wording.request_noun(run.manifest))
     columns += _count_columns(run, configurations, nouns)
     if any(
-        configuration.users or configuration.status == "saturated"
+        configuration.users or configuration.tasks or configuration.status == "saturated"
         for configuration in configurations
     ):
         rates = [fixed(configuration.achieved_rate, 0) for configuration in configurations]

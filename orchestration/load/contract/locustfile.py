@@ -19,11 +19,18 @@ Kind = Literal["locust", "key-value", "sql"]
 
 
 class UserClass(msgspec.Struct, frozen=True):
-    """How many users of a class Locust starts, and their host; None if they lack a required one."""
+    """A user class of a locustfile.
+
+    Attributes:
+        users: how many of them Locust starts.
+        host: None if they lack a required one.
+        is_fixed: whether the class has a ``fixed_count``.
+    """
 
     name: str
     users: int
     host: str | None
+    is_fixed: bool = False
 
 
 class Locustfile(msgspec.Struct, frozen=True, tag=True):
@@ -33,6 +40,7 @@ class Locustfile(msgspec.Struct, frozen=True, tag=True):
         files: the files that Locust has loaded.
         host: the host of Locust's options, variables or configuration files; "" if none has one.
         notes: sentences for the user about how the file and its settings were understood.
+        why_unschedulable: a clause on why its users cannot run at a fixed rate, or "".
     """
 
     kind: Kind
@@ -40,6 +48,7 @@ class Locustfile(msgspec.Struct, frozen=True, tag=True):
     host: str = ""
     classes: tuple[UserClass, ...] = ()
     notes: tuple[str, ...] = ()
+    why_unschedulable: str = ""
 
 
 class Unusable(msgspec.Struct, frozen=True, tag=True):

@@ -108,6 +108,7 @@ class LoadSettings:
         "Spacing of requests at a fixed rate: constant is even, and poisson is random",
         _SELDOM,
         choices=get_args(Arrivals),
+        usual="constant, or poisson for your own workload",
     )
 
 

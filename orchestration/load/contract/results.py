@@ -17,6 +17,7 @@ import msgspec
 
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.load.contract.silences import Silence, longest
+from orchestration.load.contract.tasks import Tasks, merged_tasks
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -115,6 +116,9 @@ class TrialResult:
     # The shortest latency of each operation, warm-up included: what it takes without any queue.
     fastest_ms: dict[str, float] = field(default_factory=dict)
     silences: dict[str, Silence] = field(default_factory=dict)
+    # The parts of `open_at_start` and `open_at_end` of each operation, as far as they have ended.
+    backlogs: dict[str, tuple[int, int]] = field(default_factory=dict)
+    tasks: Tasks | None = None  # only for plain Locust users at a fixed rate
 
     @property
     def completed(self) -> int:
@@ -182,6 +186,11 @@ class TrialResult:
                 name: longest(part.silences.get(name, Silence()) for part in parts)
                 for name in sorted({name for part in parts for name in part.silences})
             },
+            backlogs={
+                name: _merged_backlog(parts, name)
+                for name in sorted({name for part in parts for name in part.backlogs})
+            },
+            tasks=merged_tasks([part.tasks for part in parts if part.tasks]),
             pause_ms=_mean_pause_ms(parts),
             has_arrival_times=bool(parts) and all(part.has_arrival_times for part in parts),
             sent_arrivals=tuple(sorted(span for part in parts for span in part.sent_arrivals)),
@@ -199,6 +208,11 @@ def write_process(folder: Path, process: int, result: Mapping[str, Any]) -> Path
     partial.write_bytes(msgspec.json.encode({"schema": SCHEMA, "process": process, **result}))
     partial.replace(path)
     return path
+
+
+def _merged_backlog(parts: Sequence[TrialResult], name: str) -> tuple[int, int]:
+    backlogs = [part.backlogs[name] for part in parts if name in part.backlogs]
+    return sum(start for start, _ in backlogs), sum(end for _, end in backlogs)
 
 
 def _mean_pause_ms(parts: Sequence[TrialResult]) -> float | None:

@@ -9,6 +9,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import gevent
 from locust import User
 from locust.clients import HttpSession
 from locust.contrib.fasthttp import FastHttpSession
@@ -22,7 +23,10 @@ from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordi
 from orchestration.load.integration.options import plan_from
 from orchestration.load.integration.request_logger import RequestLogger
 from orchestration.load.integration.source_lines import describe, location
+from orchestration.load.integration.task_hooks import EvenDispatcher, ScheduledUsers
 from orchestration.load.measuring.observer import Observer, error_code, request_name, track_requests
+from orchestration.load.measuring.task_observer import TaskObserver
+from orchestration.load.measuring.task_schedule import TaskSchedule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -31,6 +35,7 @@ if TYPE_CHECKING:
     from locust.event import Events
     from locust.web import WebUI
 
+    from orchestration.load.contract.plan import LoadPlan
     from orchestration.load.contract.results import TimelineRow
     from orchestration.load.measuring.recorder import Ended
 
@@ -49,6 +54,7 @@ class ObserverHooks:
         self._coordinator: Coordinator
         self._observer: Observer | None = None
         self._logger: RequestLogger | None = None
+        self._scheduled: ScheduledUsers | None = None
         self._is_running = self._has_succeeded = False
         self._last_failure = self._problem = ""
         self._leader_url = os.environ.get(URL_VARIABLE, "")
@@ -83,40 +89,64 @@ class ObserverHooks:
     def _on_test_start(self, **_: object) -> None:
         self._is_running, self._has_succeeded = True, False
         self._last_failure = self._problem = ""
-        if self._coordinator.is_worker:
-            return
-        self._environment.parsed_options.quorumeter_settings = dict(self._settings)
-        try:
-            self._coordinator.expect_results(self._settings.get("results_dir", ""))
-            self._coordinator.assign_shares()
-        except (ValueError, OSError) as error:
-            self._abort(str(error))
+        if not self._coordinator.is_worker:
+            self._environment.parsed_options.quorumeter_settings = dict(self._settings)
+            try:
+                self._coordinator.expect_results(self._settings.get("results_dir", ""))
+                self._coordinator.assign_shares()
+            except (ValueError, OSError) as error:
+                self._abort(str(error))
+                return
+        plan = self._plan
+        # Without an end, this is the live page, which steers plain users by their number.
+        if plan.is_open_loop and plan.has_end:
+            self._environment.dispatcher_class = EvenDispatcher
+            if share := self._coordinator.share:
+                self._scheduled = ScheduledUsers(TaskSchedule(plan, share))
+                self._scheduled.install()
+
+    @property
+    def _plan(self) -> LoadPlan:
+        return plan_from(self._environment.parsed_options.quorumeter_settings)
 
     def _on_spawned(self, **_: object) -> None:
+        if self._scheduled is None:
+            self._observe()
+        else:  # a user's login may wait for the file's own listener of this event
+            gevent.spawn(self._observe_after_logins, self._scheduled)
+
+    def _observe_after_logins(self, scheduled: ScheduledUsers) -> None:
+        if problem := scheduled.await_logins(self._environment.runner.user_greenlets):
+            self._abort(problem)
+        else:
+            self._observe()
+
+    def _observe(self) -> None:
         share, environment = self._coordinator.share, self._environment
-        if share is not None and self._is_running and self._observer is None:
-            plan = plan_from(environment.parsed_options.quorumeter_settings)
-            users = environment.runner.user_greenlets
-            # A user with a `fixed_count` may stop in the warm-up, such as after preparing data.
-            fixed = [user for user in users if user and user.args[0].fixed_count]
-            weighted = sum(
-                count
-                for name, count in environment.runner.target_user_classes_count.items()
-                if not environment.user_classes_by_name[name].fixed_count
-            )
+        if share is None or not self._is_running or self._observer is not None:
+            return
+        plan, users = self._plan, environment.runner.user_greenlets
+        # A user with a `fixed_count` may stop in the warm-up, such as after preparing data.
+        fixed = [user for user in users if user and user.args[0].fixed_count]
+        weighted = sum(
+            count
+            for name, count in environment.runner.target_user_classes_count.items()
+            if not environment.user_classes_by_name[name].fixed_count
+        )
+        if self._logger is not None:
+            self._logger.count_users(users, environment.runner.target_user_count)
 
+        def count_needed() -> int:
             if self._logger is not None:
-                self._logger.count_users(users, environment.runner.target_user_count)
+                return 0  # a drill reports the users that stopped
+            # Without an end, this is the live page, on which the number of users changes.
+            return weighted + sum(not user.dead for user in fixed) if plan.has_end else 1
 
-            def count_needed() -> int:
-                if self._logger is not None:
-                    return 0  # a drill reports the users that stopped
-                # Without an end, this is the live page, on which the number of users changes.
-                return weighted + sum(not user.dead for user in fixed) if plan.has_end else 1
-
-            self._observer = Observer(
-                plan, share, users, self._on_second, self._on_done, count_needed
-            )
+        arguments = (plan, share, users, self._on_second, self._on_done, count_needed)
+        if self._scheduled is None:
+            self._observer = Observer(*arguments)
+        else:
+            self._observer = TaskObserver(self._scheduled.schedule, *arguments)
 
     def _on_request(
         self,
@@ -157,9 +187,10 @@ class ObserverHooks:
             return
         self._last_failure = describe(exception, self._path)
         if isinstance(user_instance, User):  # and not a TaskSet: Locust ends this user
-            self._abort(
-                f"A user failed in on_start, so the load is incomplete. {self._last_failure}"
-            )
+            problem = f"A user failed in on_start, so the load is incomplete. {self._last_failure}"
+            if self._scheduled is not None and self._scheduled.schedule.users:
+                problem += ". If the file has too few accounts for the users, pass --users."
+            self._abort(problem)
         else:
             code = f"{type(exception).__name__} at {location(exception, self._path)}"
             self._record(TASK_EXCEPTIONS, 0.0, code)
@@ -174,7 +205,9 @@ class ObserverHooks:
     def _on_done(self) -> None:
         if self._observer is None:
             return
-        if not self._has_succeeded and self._last_failure:
+        if self._observer.problem:
+            self._abort(self._observer.problem)
+        elif not self._has_succeeded and self._last_failure:
             self._abort(f"No request succeeded. The last failure was: {self._last_failure}")
         elif not self._observer.is_complete:
             missing, needed = self._observer.users_missing, self._observer.users_needed

@@ -11,7 +11,7 @@ import math
 import re
 import time
 from dataclasses import replace
-from functools import wraps
+from functools import lru_cache, wraps
 from typing import TYPE_CHECKING, Any
 
 import gevent
@@ -20,7 +20,7 @@ from locust.exception import CatchResponseError
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
-from orchestration.load.measuring.recorder import Recorder
+from orchestration.load.measuring.recorder import MAX_COUNTED_NAMES, Recorder
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
 
 if TYPE_CHECKING:
@@ -59,8 +59,13 @@ def track_requests(send: Callable[..., Any]) -> Callable[..., Any]:
 
 def request_name(request_type: object, name: object) -> str:
     """A name such as "POST /checkout", from the two columns of Locust's statistics."""
-    parts = (name,) if str(name).startswith(f"{request_type} ") else (request_type, name)
-    return mask_urls(" ".join(str(part) for part in parts if part)) or "(unnamed)"
+    return _masked_name(str(request_type or ""), str(name or ""))
+
+
+@lru_cache(maxsize=MAX_COUNTED_NAMES)
+def _masked_name(request_type: str, name: str) -> str:
+    parts = (name,) if name.startswith(f"{request_type} ") else (request_type, name)
+    return mask_urls(" ".join(filter(None, parts))) or "(unnamed)"
 
 
 def error_code(exception: object, response: object) -> str:
@@ -81,6 +86,9 @@ class Observer:
         on_second: called each second, and a last time when the observer is closed.
         on_done: called when the run is over, or when too few users are left.
         count_needed: returns how many users must run; the number is fixed once the window begins.
+
+    Attributes:
+        problem: why the run says nothing about the application; set before `on_done` is called.
     """
 
     def __init__(
@@ -93,7 +101,7 @@ class Observer:
         count_needed: Callable[[], int],
     ) -> None:
         self.share, self._count_needed, self.users_needed = share, count_needed, count_needed()
-        self.users_missing = 0
+        self.users_missing, self.problem = 0, ""
         self._users, self._on_second, self._on_done = users, on_second, on_done
         # Scanning Locust's modules for garbage would delay requests by tens of milliseconds.
         gc.freeze()
@@ -103,7 +111,7 @@ class Observer:
         self._requests_left = (
             share.of_total(plan.total_requests) if plan.total_requests else math.inf
         )
-        self._recorder = Recorder(plan, self._start_ns)
+        self._recorder = Recorder(plan, self._start_ns, has_late_requests=True)
         self._lag = LatencyCounts()
         # The users that seem to have no request of the window in flight.
         self._past_window: set[Greenlet] = set()
@@ -136,7 +144,7 @@ class Observer:
         # A request that hangs since the warm-up counts too, because its user sends nothing more.
         unfinished = []
         if is_cut_off:
-            unfinished = [Exchange(Request("", None), ended_ns)] * self._unanswered()
+            unfinished = [Exchange(Request("", None), self._window_start_ns)] * self._unanswered()
         lag_ns = sum(value_ns * count for value_ns, count in self._lag.items())
         return replace(
             self._recorder.result(unfinished, None if self.is_complete else ended_ns),
@@ -173,7 +181,7 @@ class Observer:
             return True
         if now_ns() < self._end_ns:
             return False
-        self._past_window.update(filter(_is_sleeping, self._users))
+        self._past_window.update(filter(is_sleeping, self._users))
         is_drained = not (self._unanswered() or self._awaited())
         return is_drained or now_ns() >= self._end_ns + CLIENT_TIMEOUT_S * NS_PER_S
 
@@ -183,12 +191,14 @@ class Observer:
     def _awaited(self) -> list[Greenlet]:
         return [user for user in self._users if user not in self._past_window]
 
+    def _in_flight(self) -> int:
+        return sum(not is_sleeping(user) for user in self._awaited())
+
     def _end_second(self) -> None:
-        waiting = sum(not _is_sleeping(user) for user in self._awaited())
-        self._on_second(*self._recorder.take_second(now_ns(), waiting))
+        self._on_second(*self._recorder.take_second(now_ns(), self._in_flight()))
 
 
-def _is_sleeping(user: Any) -> bool:
+def is_sleeping(user: Any) -> bool:
     """Whether a user is in its `wait_time`, or in a `sleep` within a task.
 
     Any other user may be waiting for a client of its own. That never decides a trial's status.

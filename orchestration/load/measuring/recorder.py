@@ -108,7 +108,8 @@ class Recorder:
             self._window_end_ns = start_ns + plan.end_ns
         self._late_ns = self._window_end_ns if has_late_requests else math.inf
         self._dropped = self._completed = self._written = self.recorded = 0
-        self._open_at_start = self._open_at_end = self._ok_in_window = 0
+        self._ok_in_window = 0
+        self._open_at_start, self._open_at_end = Counter[str](), Counter[str]()
         self._queued = self._connections = 0
         self._fastest_ms: dict[str, float] = {}
         self._silences = Silences()
@@ -149,9 +150,10 @@ class Recorder:
             # The achieved rate counts all that ended in the window, even if they were due before.
             if window_start_ns <= end_ns < window_end_ns:
                 self._ok_in_window += error is None
-            self._open_at_end += end_ns >= window_end_ns
+            if end_ns >= window_end_ns:
+                self._open_at_end[operation] += 1
             if intended_ns < window_start_ns:
-                self._open_at_start += end_ns >= window_start_ns
+                self._open_at_start[operation] += end_ns >= window_start_ns
                 continue
             self._completed += 1
             if exchange.queued_behind:
@@ -237,8 +239,12 @@ class Recorder:
             recorded=self.recorded,
             written=self._written + self._written_in_second(),
             ok_in_window=self._ok_in_window,
-            open_at_start=self._open_at_start + still_open.count(False),
-            open_at_end=self._open_at_end + len(still_open),
+            open_at_start=self._open_at_start.total() + still_open.count(False),
+            open_at_end=self._open_at_end.total() + len(still_open),
+            backlogs={
+                name: (self._open_at_start[name], self._open_at_end[name])
+                for name in self._open_at_start + self._open_at_end
+            },
             window_start_ns=self._window_start_ns,
             queued=self._queued,
             connections=self._connections,

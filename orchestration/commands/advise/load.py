@@ -1,0 +1,142 @@
+"""The load at which the user's own workload was measured, and so at which its cost holds; pure."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from orchestration.commands.advise.evidence import LATENCIES
+from orchestration.commands.advise.summary import MISSED, Advice, Load, Option, OwnWorkload
+from orchestration.commands.saturate.results import SearchRun, rate_in_words
+from orchestration.config.limits import format_quorums
+from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.figure import Figure
+from orchestration.findings.latencies import latency_figure
+from orchestration.findings.validity import with_headline
+from orchestration.report.markup import code, literal
+from orchestration.report.sections import shortened
+from orchestration.runs.records import Run
+from orchestration.text import exact, plural
+
+REMEDIES: Final = (
+    "The usual remedies are fewer commits per request, no row that many requests update, a larger "
+    "connection pool, or a nearer {follower}."
+)
+# If a closed loop's users wait for responses for less of their time, their pauses set its rate.
+WAITING_SHARE: Final = 0.8
+
+
+def is_users_own(run: Run) -> bool:
+    """A script that is built into pgbench is as synthetic as a built-in workload."""
+    return run.manifest.custom is not None and not run.manifest.custom.is_built_in
+
+
+def requests_per_task(*runs: Run) -> float | None:
+    """Return None unless one of these runs had scheduled tasks."""
+    rows = [row for run in runs for row in run.rows if row.tasks and row.status != "saturated"]
+    rows = rows or [row for run in runs for row in run.rows if row.tasks]
+    tasks = sum(row.tasks.total for row in rows if row.tasks)
+    return sum(row.offered for row in rows) / tasks if tasks else None
+
+
+def load_of(configuration: Configuration, per_task: float | None) -> Load:
+    """A closed loop counts only requests, so ``per_task`` converts its rate if tasks are known."""
+    if configuration.rate is not None:
+        return Load(configuration.rate, configuration.kept_up)
+    rate = (configuration.achieved_rate or 0.0) / (per_task or 1.0)
+    return Load(rate, configuration.kept_up, is_closed=True)
+
+
+def decides_rate(sweep: Run, rate_per_s: float | None) -> bool:
+    """Whether a sweep at a fixed rate shows if its smallest synchronous k sustains this one."""
+    if rate_per_s is None or not is_users_own(sweep):
+        return False
+    for configuration in configurations_of(sweep.rows, sweep.manifest.ack):
+        if configuration.k and configuration.rate:
+            load = load_of(configuration, None)
+            return load.sustains(rate_per_s) or load.fails(rate_per_s)
+    return False
+
+
+def is_paced(configuration: Configuration) -> bool:
+    """Whether the throughput of a closed loop mainly reflects its users' `wait_time`."""
+    mean = configuration.shown_ms.get("mean")
+    waiting = (configuration.achieved_rate or 0.0) * (mean.value if mean else 0.0) / 1_000
+    return waiting < WAITING_SHARE * (configuration.users or 0)
+
+
+def latencies_at(rate_per_s: float, search: SearchRun, k: int, request: str) -> dict[str, Figure]:
+    """Return a search's latencies at this rate or above, which bound those at the rate itself.
+
+    The trials nearest to the rate are merged until the interval is lowest. A busy machine can only
+    have added latency.
+    """
+    rows = [row for row in search.run.rows if row.k == k and (row.rate or 0.0) >= rate_per_s]
+    rows.sort(key=lambda row: row.rate or 0.0)
+    rows = [replace(row, status="ok") if row.status == "machine-bound" else row for row in rows]
+    if request:
+        rows = [with_headline(row, request) for row in rows]
+    latencies = {}
+    for statistic in LATENCIES:
+        merged = (latency_figure(rows[:end], statistic) for end in range(2, len(rows) + 1))
+        if figures := [figure for figure in merged if figure and figure.ci95]:
+            latencies[statistic] = min(figures, key=lambda figure: figure.bounds.most)
+    return latencies
+
+
+# --- in words -------------------------------------------------------------------------------------
+
+
+def load_in_words(option: Option, workloads: Mapping[str, OwnWorkload]) -> str:
+    """Return the load of the sweep at this k, such as "6.3 requests/s"; "" without a sweep."""
+    swept, own = option.latency, workloads.get(option.engine)
+    if swept is None or not (swept.rate or swept.achieved_rate):
+        return ""
+    if option.load and own:
+        rate = option.load.rate
+        return f"{rate_in_words(rate) if option.load.is_closed else exact(rate)} {own.rate_unit}"
+    rate_text = exact(swept.rate) if swept.rate else rate_in_words(swept.achieved_rate)
+    return f"{rate_text} {plural(own.noun if own else 'request')}/s"
+
+
+def how_understood(advice: Advice) -> Iterator[tuple[str, str]]:
+    """Yield each engine with an own workload, and what ``--writes-per-s`` means for that."""
+    rate = advice.conditions.writes_per_s
+    for engine, own in advice.workloads.items():
+        if rate and any(option.load or option.sustained for option in advice.options_of(engine)):
+            text = f"{exact(rate)} {own.rate_unit}"
+            if own.requests_per_task:
+                text += f" (about {rate_in_words(rate * own.requests_per_task)} requests/s)"
+            text += f" of {literal(own.description)}, including any that only read"
+            yield engine, f"`--writes-per-s` is taken as {text}."
+
+
+def overloaded_quorums(advice: Advice, engine: str) -> list[int]:
+    """Return the k that could prevent data loss, if none of them sustains the user's rate."""
+    protective = [
+        option for option in advice.options_of(engine) if option.k and option.protection != MISSED
+    ]
+    is_overloaded = all(option.sustains == MISSED for option in protective)
+    return [option.k for option in protective] if is_overloaded else []
+
+
+def is_due_to_quorum(advice: Advice, engine: str) -> bool:
+    """Whether the rate is missed by every protective k, but not by k=0."""
+    is_missed_anyway = any(
+        not option.k and option.sustains == MISSED for option in advice.options_of(engine)
+    )
+    return bool(overloaded_quorums(advice, engine)) and not is_missed_anyway
+
+
+def overload_in_words(advice: Advice, engine: str) -> str:
+    """Return the first sentences of a memo in which no protective k sustains the rate, or ""."""
+    if not (quorums := overloaded_quorums(advice, engine)):
+        return ""
+    where = f" on {engine}" if advice.has_several_engines else ""
+    advice = replace(advice, options=advice.options_of(engine))
+    rate = f"{exact(advice.rate_needed or 0.0)} {advice.rate_unit}"
+    text = f"Synchronous replication (k={format_quorums(quorums)}){where} does not sustain {rate}"
+    if not is_due_to_quorum(advice, engine):
+        return f"{text}, and neither does k=0."
+    request = advice.requests.get(engine)
+    return f"{text}. {code(shortened(request))} slows most." if request else f"{text}."

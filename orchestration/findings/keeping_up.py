@@ -1,0 +1,45 @@
+"""Decides whether a user's own workload kept up with its load over all trials of a k."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, Literal
+
+from orchestration.findings.validity import is_upper_bound
+from orchestration.runs.records import TrialRow
+from orchestration.trials.audit import Backlog
+
+KeptUp = Literal["yes", "no", "doubtful", "unknown"]
+
+# Each trial starts without a queue, so its backlog also grows a little just below the limit.
+GROWTH_SHARE: Final = 0.02
+DEVIATIONS: Final = 3.0
+
+
+def kept_up(trials: Sequence[TrialRow]) -> KeptUp:
+    """Return "no" if most trials were saturated, and "doubtful" if the load is near the limit."""
+    saturated = sum(row.status == "saturated" for row in trials if row.rate)
+    if 2 * saturated > len(trials):
+        return "no"
+    if saturated:
+        return "doubtful"
+    if not is_upper_bound(trials, "mean"):
+        return "unknown"
+    # A trial that ends in a stall has a backlog at any load.
+    steady = [row for row in trials if row.rate and not row.stall_ms]
+    is_growing = any(
+        backlog.growth > max(GROWTH_SHARE * backlog.requests, DEVIATIONS * backlog.deviation)
+        for backlog in _backlogs(steady)
+    )
+    return "doubtful" if is_growing else "yes"
+
+
+def _backlogs(trials: Sequence[TrialRow]) -> Iterator[Backlog]:
+    """Yield the sums over the trials, for all requests and for each name."""
+    yield Backlog(
+        sum(row.open_at_start for row in trials),
+        sum(row.open_at_end for row in trials),
+        sum(row.offered for row in trials),
+    )
+    for name in {name for row in trials for name in row.backlogs}:
+        ends = [row.backlogs[name] for row in trials if name in row.backlogs]
+        requests = sum(row.operations[name].ok for row in trials if name in row.operations)
+        yield Backlog(sum(start for start, _ in ends), sum(end for _, end in ends), requests)

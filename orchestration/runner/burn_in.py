@@ -1,0 +1,37 @@
+"""Checks the first trial of a user's own workload, which never counts."""
+
+from collections import Counter
+from typing import Final
+
+from orchestration.config.scenario import Scenario
+from orchestration.errors import QuorumeterError
+from orchestration.runs.reasons import Code
+from orchestration.runs.records import TrialRow
+from orchestration.text import series
+
+NAMED_ERRORS: Final = 3
+
+
+def check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
+    """End the run if a user's workload fails completely, because every trial would be invalid."""
+    if scenario.custom is None:
+        return
+    name, cause = scenario.custom.name, burn_in.cause
+    if cause.code == Code.LOAD_FAILED:
+        raise QuorumeterError(
+            f"The run was stopped, because {name} failed in the burn-in trial. "
+            f"{str(cause.values['text']).removesuffix('.')}."
+        )
+    if cause.code != Code.NO_SUCCESS:
+        return
+    if errors := Counter(burn_in.errors).most_common(NAMED_ERRORS):
+        causes = series(f"{code} ({times:,})" for code, times in errors)
+        raise QuorumeterError(
+            f"The run was stopped, because every request of {name} failed in the burn-in trial: "
+            f"{causes}."
+        )
+    if burn_in.duration_s == scenario.duration_s:  # otherwise a longer trial may yet see one
+        raise QuorumeterError(
+            f"The run was stopped, because {name} completed no request in the measured time of the "
+            "burn-in trial. Check that its tasks send requests, or pass a longer --duration."
+        )
