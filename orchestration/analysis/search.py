@@ -22,11 +22,14 @@ A void (invalid) trial is repeated. If the repetition is void too, the rung ends
 missed rung, but is no evidence about the store. If no rung was met yet, or a confirmation was void,
 the search ends. If a confirmation fails, and equally many trials blame the store and the load
 generator, one more trial decides. After a second tie, the load generator is blamed.
+
+If a rung's attempts are *rough*, the result will only be a lower bound, and a noisy one. The search
+then stops bisecting within half a doubling of that rung.
 """
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Literal
 
@@ -96,6 +99,7 @@ class Attempt:
     rung: int
     purpose: Purpose
     answer: Answer
+    is_rough: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,8 +152,12 @@ def answers_of(search: Search, attempts: Sequence[Attempt]) -> dict[int, Answer 
     return {rung: _answer(search, attempts, rung) for rung in rungs}
 
 
-def follow(search: Search, tried: Iterable[tuple[int, Answer]]) -> list[Attempt]:
+def follow(
+    search: Search, tried: Iterable[tuple[int, Answer]], rough: Container[int] = ()
+) -> list[Attempt]:
     """Replay a search that tried these rungs with these answers, and return its attempts.
+
+    ``rough`` has the numbers of the rough attempts, from 0.
 
     Run files do not record the purpose of a trial. A trial confirms a rung if the search had
     nothing else to do at that point. Trials after the end of the search are ignored.
@@ -159,7 +167,8 @@ def follow(search: Search, tried: Iterable[tuple[int, Answer]]) -> list[Attempt]
         step = next_step(search, attempts)
         if isinstance(step, Finding):
             break
-        attempts.append(Attempt(rung, step.purpose if step.rung == rung else "search", answer))
+        purpose = step.purpose if step.rung == rung else "search"
+        attempts.append(Attempt(rung, purpose, answer, is_rough=len(attempts) in rough))
     return attempts
 
 
@@ -201,6 +210,9 @@ def _rung_to_try(
     tried = len({attempt.rung for attempt in attempts})
     step = max(1, search.doubling // SMALLEST_STEP) * 2 ** max(0, tried - 1)
     if rung is not None and above is not None:
+        is_rough = any(attempt.is_rough for attempt in attempts if attempt.rung == above)
+        if is_rough and 2 * (above - rung) <= search.doubling:
+            return None
         next_rung = (rung + above) // 2
     elif rung is not None:
         # At most one doubling: far above the store's limit, the load generator runs out of CPU.

@@ -102,8 +102,8 @@ rate = Option(
     "--rate",
     "rate_per_s",
     type=RATE,
-    help="Requests per second, or tasks of a locustfile (open loop). They start on schedule, "
-    "whether or not earlier ones have completed. "
+    help="Requests or tasks per second (open loop). They start on schedule, whether or not earlier "
+    "ones have completed. A locustfile's rate counts its tasks. "
     f"Default: {exact(request.DEFAULT_RATE_PER_S)}, or less if a pilot finds that too high. An "
     "ordinary locustfile has no default rate.",
 )

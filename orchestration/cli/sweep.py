@@ -226,7 +226,7 @@ def parse_precision(text: str, name: str) -> float:
         'quorumeter saturate --engine postgres --followers 2 --slo "p99 < 20ms"': (
             "Measure a local PostgreSQL cluster with two standbys."
         ),
-        "quorumeter saturate -f locustfile.py -H http://app --attach postgresql://db --k 0,1": (
+        "quorumeter saturate -f locustfile.py --attach postgresql://db --k 0,1": (
             "Measure a running application at each k of its database."
         ),
     },

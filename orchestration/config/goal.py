@@ -47,8 +47,8 @@ SEARCH_ARRIVALS: Final = 100
 LONGEST_SEARCH_S: Final = 10.0
 CONFIRM_ARRIVALS: Final = 400
 LONGEST_TRIAL_S: Final = 60.0
-# In a trial of this many times the SLO's limit, an overload of 5% breaches it.
-CONFIRM_PER_LIMIT: Final = 30
+# In a trial of this many times the SLO's limit, an overload of 10% breaches it.
+CONFIRM_PER_LIMIT: Final = 20
 
 
 class Goal(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -157,6 +157,8 @@ class SweepRequest:
         """
         workload: Workload = "custom" if self.custom.option else self.workload or "writes"
         is_closed = self.rate_per_s is None and (self.users is not None or kind == "locust")
+        if kind is None and self.custom.locustfile is not None:
+            is_closed = False  # a search may still give these users a rate
         ignored = _ignored(workload, is_closed=is_closed)
         if kind not in {None, "key-value"}:
             reason = "your workload chooses its own data and requests"

@@ -172,8 +172,8 @@ class Scenario(LoadSettings):
             raise UsageError("Pass either --rate (open loop) or --users (closed loop).")
         if self.rate_per_s is not None and self.users is not None and not self.has_plain_users:
             raise UsageError(
-                "--users cannot be combined with a rate, except for the plain users of a "
-                "locustfile. A rate sends requests on a schedule (open loop), and --users runs "
+                "--rate and --users cannot be combined, except for the plain users of a "
+                "locustfile. --rate sends requests on a schedule (open loop), and --users runs "
                 "clients that wait for each response (closed loop). Pass only one of them."
             )
         if self.schedules_tasks and self.total_requests is not None:

@@ -173,7 +173,8 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
         measured_s: the measured time of all trials.
         stalls_ms: the longest stall of each trial that had one.
         kept_up: only for a custom workload: ``yes`` if it kept up with the load, ``no`` if most
-            trials were saturated, ``doubtful`` if some were or their backlog grew, or ``unknown``.
+            trials were saturated, ``doubtful`` if some were or their backlog grew, ``machine`` if
+            this machine lacked the CPU time for scheduled tasks, or ``unknown``.
         tasks: as in a trial, but summed over the trials.
     """
 

@@ -5,22 +5,31 @@ from typing import Final, Literal
 
 from orchestration.findings.validity import is_upper_bound
 from orchestration.runs.records import TrialRow
-from orchestration.trials.audit import Backlog
+from orchestration.trials.audit import FOREIGN_SHARE, Backlog
 
-KeptUp = Literal["yes", "no", "doubtful", "unknown"]
+KeptUp = Literal["yes", "no", "doubtful", "machine", "unknown"]
 
 # Each trial starts without a queue, so its backlog also grows a little just below the limit.
 GROWTH_SHARE: Final = 0.02
 DEVIATIONS: Final = 3.0
+# An application, its database and the load generator do not get every last cycle.
+FULL_SHARE: Final = 0.85
+
+
+def is_machine_full(row: TrialRow) -> bool:
+    """Whether a trial of scheduled tasks lacked CPU time, so that its limit is this machine's."""
+    withheld = (row.machine.stolen or 0.0) + (row.machine.throttled or 0.0)
+    is_full = withheld > FOREIGN_SHARE or withheld + (row.machine.busy or 0.0) >= FULL_SHARE
+    return row.tasks is not None and is_full
 
 
 def kept_up(trials: Sequence[TrialRow]) -> KeptUp:
     """Return "no" if most trials were saturated, and "doubtful" if the load is near the limit."""
-    saturated = sum(row.status == "saturated" for row in trials if row.rate)
-    if 2 * saturated > len(trials):
+    saturated = [row for row in trials if row.rate and row.status == "saturated"]
+    if 2 * sum(not is_machine_full(row) for row in saturated) > len(trials):
         return "no"
     if saturated:
-        return "doubtful"
+        return "machine" if any(map(is_machine_full, saturated)) else "doubtful"
     if not is_upper_bound(trials, "mean"):
         return "unknown"
     # A trial that ends in a stall has a backlog at any load.

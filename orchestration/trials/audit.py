@@ -54,7 +54,9 @@ NEEDED_USERS_SHARE: Final = 0.25
 RAMP_SHARE: Final = 0.05
 # The number of open requests varies like a Poisson count. This many standard deviations are noise.
 BACKLOG_DEVIATIONS: Final = 2.0
-# A backlog may grow by this share of the tasks, as it does after a brief pause of the application.
+# A backlog of this many seconds of tasks can be a burst, or a brief pause of the application.
+BRIEF_BACKLOG_S: Final = 0.5
+# In a long trial, it may also grow by this share of the tasks.
 TASK_GROWTH_SHARE: Final = 0.03
 
 
@@ -103,7 +105,7 @@ class Evidence:
         is_pgbench: whether the load is from pgbench, whose only failures are conflicts.
         stalled: how many requests were due during the longest stall.
         backlogs: only with ``tasks``.
-        steady_after_s: the longest `Tasks.pause_s` that the warm-up covers.
+        warmup_s, measured_s: the length of both periods.
     """
 
     offered: int
@@ -138,7 +140,8 @@ class Evidence:
     stalled: float = 0.0
     tasks: Tasks | None = None
     backlogs: Sequence[Backlog] = ()
-    steady_after_s: float = math.inf
+    warmup_s: float = 0.0
+    measured_s: float = 1.0
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -346,7 +349,7 @@ def _find_users(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if tasks.queued > QUEUED_SHARE * tasks.total and tasks.busy_share >= NEEDED_USERS_SHARE:
         values = {"queued": tasks.queued, "due": tasks.total, "users": tasks.users}
         return "generator-bound", Reason(Code.FEW_USERS, values)
-    if tasks.pause_s > evidence.steady_after_s:
+    if tasks.pause_s > evidence.warmup_s + RAMP_SHARE * evidence.measured_s:
         return "invalid", Reason(Code.SHORT_WARMUP, {"pause_ms": 1_000 * tasks.pause_s})
     return None
 
@@ -363,7 +366,8 @@ def _find_overload(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
         arrivals = min(backlog.requests, tasks.total)
         growth = backlog.growth - arrivals * evidence.stalled / evidence.offered
         noise = max(TASK_GROWTH_SHARE * arrivals, BACKLOG_DEVIATIONS * backlog.deviation)
-        if growth > noise and backlog.at_end > BACKLOG_RATIO * backlog.unloaded + LEAST_BACKLOG:
+        brief = max(LEAST_BACKLOG, arrivals * BRIEF_BACKLOG_S / evidence.measured_s)
+        if growth > noise and backlog.at_end > BACKLOG_RATIO * backlog.unloaded + brief:
             values = {"open": backlog.at_end, "growth": backlog.growth}
             return "saturated", Reason(Code.BACKLOG, values)
     if has_many_errors(tasks.overload_errors, evidence.samples):

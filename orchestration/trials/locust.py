@@ -233,7 +233,7 @@ class LocustRun:
     @property
     def schedules_tasks(self) -> bool:
         has_plain_users = self.custom is not None and self.custom.kind == "locust"
-        return has_plain_users and self.plan.is_open_loop and self.plan.has_end
+        return has_plain_users and self.plan.schedules_tasks
 
     @property
     def longest_s(self) -> float:

@@ -22,7 +22,6 @@ from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, OperationRow, TrialLatency, TrialRow
 from orchestration.trials.audit import (
-    RAMP_SHARE,
     Backlog,
     Evidence,
     audit,
@@ -117,7 +116,8 @@ def trial_row(
         stalled=result.offered_rate_per_s * stall_ms / 1_000,
         tasks=result.tasks,
         backlogs=_backlogs(result, total) if result.tasks else (),
-        steady_after_s=(trial.warmup_s or scenario.warmup_s) + RAMP_SHARE * result.measured_s,
+        warmup_s=trial.warmup_s or scenario.warmup_s,
+        measured_s=result.measured_s,
     )
     status, reason = audit(evidence)
     row = TrialRow(

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.analysis.stats import describe_ms
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.system import processes
 from orchestration.text import fixed
@@ -32,6 +33,10 @@ USERS = 16
 WARMUP_S = 2
 PLAIN_LOCUSTFILE = Path(__file__).with_name("plain_locustfile.py")
 US_PER_S = 1e6
+TASK_RATE = 2_000
+TASK_USERS = 100
+PACED = f"Locust's FastHttpUser, paced to {TASK_RATE:,}/s"
+SCHEDULED = f"The same file with --rate {TASK_RATE}"
 
 
 class Cost(NamedTuple):
@@ -58,9 +63,13 @@ def measure_generator(bench: Bench) -> None:
         Candidate("Open loop at 8,000/s", partial(_load_generator, 8_000), 45, 1.0),
         Candidate(f"Closed loop, {USERS} users", partial(_load_generator, 0), 40),
         Candidate(f"Locust's FastHttpUser, {USERS} users", _plain_locust),
+        Candidate(PACED, partial(_plain_locust, rate_per_s=TASK_RATE)),
+        Candidate(SCHEDULED, _scheduled_tasks),
         Candidate(f"wrk, {USERS} connections", _wrk),
     ]
-    _compare(bench, single_node, followers=0, write_quorum=0)
+    cpu_us = _compare(bench, single_node, followers=0, write_quorum=0)
+    ratio = cpu_us[SCHEDULED] / cpu_us[PACED]
+    bench.print_maximum("Scheduled tasks, CPU per request beside Locust's", ratio, 1 / 0.8)
     six_nodes = [
         Candidate("Open loop at 1,000/s", partial(_load_generator, 1_000), max_lag_ms=1.5),
         Candidate("Open loop at 2,000/s", partial(_load_generator, 2_000), max_lag_ms=3.0),
@@ -70,7 +79,8 @@ def measure_generator(bench: Bench) -> None:
 
 def _compare(
     bench: Bench, candidates: Sequence[Candidate], *, followers: int, write_quorum: int
-) -> None:
+) -> dict[str, float]:
+    """Print the results, and return the CPU time per request of each candidate."""
     costs: dict[Candidate, list[Cost]] = {candidate: [] for candidate in candidates}
     with (
         bench.fresh_folder() as folder,
@@ -93,6 +103,7 @@ def _compare(
             bench.print_maximum(f"{name}, CPU per request (µs)", cost.cpu_us, max_cpu_us, 0)
         if max_lag_ms is not None and cost.lag_p99_ms is not None:
             bench.print_maximum(f"{name}, scheduling lag p99 (ms)", cost.lag_p99_ms, max_lag_ms)
+    return {candidate.name: cost.cpu_us for candidate, cost in medians.items()}
 
 
 def _median(costs: Sequence[Cost]) -> Cost:
@@ -117,26 +128,50 @@ def _load_generator(rate_per_s: float, url: str, folder: Path, seconds: int) -> 
     return Cost(result.ok_rate_per_s, cpu_us, lag_ms["p99"])
 
 
+def _scheduled_tasks(url: str, folder: Path, seconds: int) -> Cost:
+    """The locustfile measures its own CPU time, exactly as it does in plain Locust."""
+    result_path = folder / "plain.json"
+    plan = LoadPlan(rate_per_s=TASK_RATE, arrivals="poisson", warmup_s=WARMUP_S, duration_s=seconds)
+    run_locust(
+        LocustRun(
+            scenario="custom",
+            custom=CustomWorkload(kind="locust", path=str(PLAIN_LOCUSTFILE)),
+            url=url,
+            folder=folder / "trial",
+            plan=plan,
+            users=TASK_USERS,
+            environment={"RESULT_FILE": str(result_path)},
+        )
+    )
+    return _own_cost(result_path)
+
+
 def _wrk(url: str, folder: Path, seconds: int) -> Cost:
     requests = write_requests(folder / "puts", puts())
     run = run_wrk(url, requests, connections=USERS, duration_s=seconds)
     return Cost(run.rate_per_s, run.cpu_share / run.rate_per_s * US_PER_S)
 
 
-def _plain_locust(url: str, folder: Path, seconds: int) -> Cost:
+def _plain_locust(url: str, folder: Path, seconds: int, rate_per_s: float = 0.0) -> Cost:
+    users = TASK_USERS if rate_per_s else USERS
     result_path, log_path = folder / "plain.json", folder / "locust.log"
     options = {
         "locustfile": PLAIN_LOCUSTFILE,
         "host": url,
-        "users": USERS,
-        "spawn-rate": USERS,
+        "users": users,
+        "spawn-rate": users,
         "run-time": f"{WARMUP_S + seconds}s",
     }
     command = [sys.executable, "-m", "locust", "--headless", "--only-summary"]
     command += [f"--{name}={value}" for name, value in options.items()]
-    locust = processes.spawn(command, os.environ | {"RESULT_FILE": str(result_path)}, log_path)
+    variables = {"RESULT_FILE": str(result_path), "TASKS_PER_USER": str(rate_per_s / users)}
+    locust = processes.spawn(command, os.environ | variables, log_path)
     # Locust exits with code 1 if any request failed.
     if locust.wait(WARMUP_S + seconds + 60):
         raise SystemExit(f"Locust's FastHttpUser failed:\n{processes.tail(log_path)}")
+    return _own_cost(result_path)
+
+
+def _own_cost(result_path: Path) -> Cost:
     requests, duration_s, cpu_s = json.loads(result_path.read_bytes())
     return Cost(requests / duration_s, cpu_s * US_PER_S / requests)

@@ -1,6 +1,7 @@
 """A baseline for the part ``generator``: Locust's own FastHttpUser, writing in a closed loop.
 
 It saves its number of requests, duration and CPU time to the file named by ``RESULT_FILE``.
+``TASKS_PER_USER`` paces its users, with random pauses.
 """
 
 # Locust's event hooks have no type annotations.
@@ -8,6 +9,7 @@ It saves its number of requests, duration and CPU time to the file named by ``RE
 import itertools
 import json
 import os
+import random
 import time
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from locust import FastHttpUser, events, task
 
 VALUE = "v" * 64
 KEYS = 1_000
+TASKS_PER_USER = float(os.environ.get("TASKS_PER_USER", "0"))
 _numbers = itertools.count()
 
 
@@ -29,6 +32,11 @@ def _measure(**_: object) -> None:
 
 
 class PlainUser(FastHttpUser):
+    if TASKS_PER_USER:
+
+        def wait_time(self) -> float:
+            return random.expovariate(TASKS_PER_USER)
+
     @task
     def write(self) -> None:
         self.client.put(f"/kv/key-{next(_numbers) % KEYS}", json={"value": VALUE}, name="write")

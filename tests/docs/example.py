@@ -68,7 +68,12 @@ def measure_scenes(scratch):
     from tests.docs import example_scenes  # noqa: PLC0415 - the default suite has no Playwright
 
     latest = scratch / "reports" / "latest"
-    for name, scene in (("shop", example_scenes.sweep_shop), ("drill", example_scenes.drill_shop)):
+    scenes = {
+        "shop": example_scenes.sweep_shop,
+        "shop-saturate": example_scenes.saturate_shop,
+        "drill": example_scenes.drill_shop,
+    }
+    for name, scene in scenes.items():
         scene(scratch)
         # The locustfile is recorded with its full path, which means nothing on another machine.
         manifest = latest / "manifest.json"
@@ -93,6 +98,7 @@ def draw():
         *folders,
         "reports/example/default",
         "reports/example/shop",
+        "reports/example/shop-saturate",
         "reports/example/drill",
     ):
         quorumeter("report", folder)
@@ -102,7 +108,7 @@ def draw():
             path.unlink()
     memo = EXAMPLE / "advice" / "report.html"  # it links to the list of runs, which is left out
     memo.write_text(re.sub(' · <a id="index".*?</a>', "", memo.read_text("utf-8")), "utf-8")
-    for folder in (EXAMPLE, EXAMPLE / "drill"):
+    for folder in (EXAMPLE, EXAMPLE / "shop-saturate", EXAMPLE / "drill"):
         draw_without_footnote(folder)
     for page, with_part in PARTS.items():
         page.write_text(with_part(page.read_text("utf-8")), "utf-8")
@@ -178,6 +184,15 @@ def with_run(folder, page):
     return with_output(page, printed_by(lambda: print_document(make_console(), page_of_run)))
 
 
+def with_searches(page):
+    store, heading, application = page.partition("## An application")
+    return (
+        with_run(EXAMPLE / "saturate", store)
+        + heading
+        + with_run(EXAMPLE / "shop-saturate", application)
+    )
+
+
 def with_prediction(page):
     command = re.search(r"^\$ quorumeter (predict .*)", page, re.MULTILINE)[1]
     return with_output(page, printed_by(lambda: run_command(command.split())))
@@ -187,7 +202,7 @@ PARTS = {
     README: lambda page: with_run(DEFAULT_SWEEP, with_figures(page)),
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
-    GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),
+    GUIDES / "throughput.md": with_searches,
     GUIDES / "own-workload.md": partial(with_run, EXAMPLE / "shop"),
     GUIDES / "drills.md": partial(with_run, EXAMPLE / "drill"),
     GUIDES / "network.md": with_prediction,

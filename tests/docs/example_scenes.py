@@ -13,7 +13,7 @@ from orchestration.system.network import HOST, free_ports
 from tests.browser.live_page import expect_loss, press
 from tests.cluster.drill import advice
 from tests.cluster.drill.patroni import SECRET, running_patroni
-from tests.cluster.shop_script import documented_script
+from tests.cluster.shop_script import documented_script, script_of
 from tests.cluster.tool import Tool
 from tests.cluster.web import playing
 from tests.docs.pages import ROOT
@@ -38,6 +38,13 @@ CLICK_INTERVAL_MS = 4_000
 def sweep_shop(scratch):
     shutil.copytree(ROOT / SHOP, scratch, dirs_exist_ok=True)
     subprocess.run(["bash", "-c", documented_script()], cwd=scratch, check=True)
+
+
+def saturate_shop(scratch):
+    shutil.copytree(ROOT / SHOP, scratch, dirs_exist_ok=True)
+    subprocess.run(
+        ["bash", "-c", script_of("throughput", "An application")], cwd=scratch, check=True
+    )
 
 
 def drill_shop(scratch):

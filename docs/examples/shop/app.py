@@ -2,15 +2,27 @@
 
 import os
 import threading
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import psycopg
+from anyio.to_thread import current_default_thread_limiter
 from fastapi import FastAPI
 
 DATABASE_URL = os.environ["DATABASE_URL"]
 CHECKOUT_STEPS = ("reserved", "charged", "invoiced", "packed", "confirmed")
+POOL_SIZE = 10
 
-app = FastAPI()
+
+@asynccontextmanager
+async def limit_pool(_: FastAPI) -> AsyncIterator[None]:
+    """Each request runs in a thread, and each thread has one connection."""
+    current_default_thread_limiter().total_tokens = POOL_SIZE
+    yield
+
+
+app = FastAPI(lifespan=limit_pool)
 _thread = threading.local()
 
 

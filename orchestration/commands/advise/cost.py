@@ -24,6 +24,7 @@ class Cost(NamedTuple):
     added: Figure | None = None
     total: Figure | None = None
     is_noisy: bool = False
+    is_overloaded: bool = False
 
     @property
     def mark(self) -> str:
@@ -81,4 +82,5 @@ def cost_of(option: Option, statistic: str, request: str = "") -> Cost:
     # Waiting makes no write faster, so a lower latency is noise.
     if latency_effect(result, statistic) in {"noisy", "lower"}:
         return Cost(replace(added, mark=UNRELIABLE), is_noisy=True)
-    return Cost(added, valid_among(result.shown_ms).get(statistic))
+    is_overloaded = option.load is not None and option.load.kept_up == "no"
+    return Cost(added, valid_among(result.shown_ms).get(statistic), is_overloaded=is_overloaded)

@@ -1,11 +1,13 @@
 """The load at which the user's own workload was measured, and so at which its cost holds; pure."""
 
-from collections.abc import Iterator, Mapping
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from orchestration.commands.advise.evidence import LATENCIES
+from orchestration.commands.advise.joining import why_other_workload
 from orchestration.commands.advise.summary import MISSED, Advice, Load, Option, OwnWorkload
 from orchestration.commands.saturate.results import SearchRun, rate_in_words
 from orchestration.config.limits import format_quorums
@@ -47,15 +49,26 @@ def load_of(configuration: Configuration, per_task: float | None) -> Load:
     return Load(rate, configuration.kept_up, is_closed=True)
 
 
-def decides_rate(sweep: Run, rate_per_s: float | None) -> bool:
-    """Whether a sweep at a fixed rate shows if its smallest synchronous k sustains this one."""
-    if rate_per_s is None or not is_users_own(sweep):
-        return False
-    for configuration in configurations_of(sweep.rows, sweep.manifest.ack):
-        if configuration.k and configuration.rate:
-            load = load_of(configuration, None)
-            return load.sustains(rate_per_s) or load.fails(rate_per_s)
-    return False
+def deciding_sweep(newest_first: Sequence[Run], rate_per_s: float) -> Run | None:
+    """Return the newest sweep of the newest workload that shows whether k sustains a rate.
+
+    A sweep does not count if a newer one fell behind at the same or a lower load.
+    """
+    own = [run for run in newest_first if is_users_own(run)]
+    fell_behind_at = math.inf
+    for run in own:
+        configurations = configurations_of(run.rows, run.manifest.ack)
+        synchronous = next((each for each in configurations if each.k), None)
+        if synchronous is None or why_other_workload(run, own[0]):
+            continue
+        load = load_of(synchronous, None)
+        if load.has_fallen_behind and load.rate <= rate_per_s:
+            return run
+        if load.sustains(rate_per_s) and load.rate < fell_behind_at:
+            return run
+        if load.has_fallen_behind:
+            fell_behind_at = min(fell_behind_at, load.rate)
+    return None
 
 
 def is_paced(configuration: Configuration) -> bool:

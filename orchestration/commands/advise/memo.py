@@ -119,15 +119,15 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
 
 def _added_latency(measured: Option, advice: Advice) -> str:
     """Return a known cost, without a period."""
-    added, total, _ = main_cost(measured, advice)
-    amount = _in_ms(cast("Figure", added), sign=True)
+    cost = main_cost(measured, advice)
+    amount = _in_ms(cast("Figure", cost.added), sign=True)
     if measured.latency is None:
         return f"Median {amount} per commit, estimated from live traffic"
     text = f"Median latency {amount}"
     if request := advice.requests.get(measured.engine):
         text = f"{code(shortened(request))} {amount} on average"
-    if total:
-        text += f" ({_in_ms(total)} in total)"
+    if cost.total:
+        text += f" ({_in_ms(cost.total)} in total)"
     if rate := load.load_in_words(measured, advice.workloads):
         text += f" at {rate}"
     text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"

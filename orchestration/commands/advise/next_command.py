@@ -21,7 +21,7 @@ from orchestration.commands.sweep import next_command as after_sweep
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
 from orchestration.findings.configurations import HANDFUL, Configuration, configurations_of
-from orchestration.findings.wording import engine_of, piloted_options, request_noun
+from orchestration.findings.wording import engine_of, piloted_options, rate_noun, request_noun
 from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code, literal
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
@@ -117,9 +117,12 @@ class NextRuns(NamedTuple):
 
     def for_sweep_at(self, rate_per_s: float) -> str:
         changes: dict[str, object] = {"--rate": rate_per_s}
+        how = "at your rate"
         if self.sweep and self.sweep.rows[0].users:
             changes["--users"] = None
-        return self._repeat_sweep("at your rate", changes)
+            if rate_noun(self.sweep.manifest) == "task":
+                how += ", which counts tasks from then on"
+        return self._repeat_sweep(how, changes)
 
     def for_limit(self) -> str:
         return after_sweep.suggest_search(cast("Run", self.sweep)).as_clause()

@@ -112,8 +112,13 @@ class Reasons:
         """Return why a sweep of the user's own workload does not decide a rate, and what would."""
         measured = self._measured
         load, text = cast("Load", measured.load), load_in_words(measured, self._advice.workloads)
+        if load.kept_up == "machine" and rate_per_s >= load.rate:
+            return (
+                f"not known, because this machine's CPUs were overloaded at {text}; measure the "
+                "application and its database on their own machines, with `--attach`"
+            )
         if load.is_closed or rate_per_s != load.rate:
-            did = "could not keep up with" if load.kept_up == "no" else "ran at"
+            did = "could not keep up with" if load.has_fallen_behind else "ran at"
             only = "only " if rate_per_s > load.rate else ""
             why = f"the sweep {did} {only}{text}"
             return f"not known, because {why}; {self._next_runs.for_sweep_at(rate_per_s)}"

@@ -225,9 +225,11 @@ class _Checker:
         """A latency holds only up to the load at which it was measured."""
         check = self._compare_swept_latency(requirement)
         rate, load = self._advice.conditions.writes_per_s, self._facts.load
-        if rate is None or load is None:
+        if load is None:
             return check
-        if load.kept_up in {"no", "doubtful"} and rate < load.rate and check.answer != MET:
+        rate = rate or load.rate
+        # The latency of an overload says nothing about a lower rate, or about another machine.
+        if load.has_fallen_behind and not load.fails(rate) and check.answer != MET:
             return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))
         if (loaded := self._facts.loaded_latencies) is None or check.answer == MISSED:
             return check

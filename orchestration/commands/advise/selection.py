@@ -26,7 +26,7 @@ from orchestration.commands.advise.joining import (
     unusual_options,
     why_other_workload,
 )
-from orchestration.commands.advise.load import decides_rate, is_users_own
+from orchestration.commands.advise.load import deciding_sweep, is_users_own
 from orchestration.commands.advise.stored import AnyRun, CostRun, Drill, Origin, origin_of
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
@@ -123,7 +123,7 @@ class _Selector:
         self, runs: Mapping[Path, AnyRun], rate_per_s: float | None, *, is_named: bool
     ) -> None:
         self._runs, self._is_named = runs, is_named
-        self._quality = partial(_quality, rate_per_s=rate_per_s)
+        self._rate_per_s = rate_per_s
         self._origins = _origins_of(runs)
         self._skipped: dict[Path, Obstacle] = {}
 
@@ -211,10 +211,15 @@ class _Selector:
             if not _why_elsewhere(origin_of(run), subject.history)
             and has_same_cluster(clusters_of_cost(run), clusters_of_cost(latest))
         ]
-        subject.cost = max(alike, key=self._quality) if len(alike) > 1 else latest
+        deciding = None
+        if self._rate_per_s and len(alike) > 1:
+            sweeps = [run for run in alike if isinstance(run, Run)]
+            deciding = deciding_sweep(sweeps, self._rate_per_s)
+        quality = partial(_quality, deciding=deciding, rate_per_s=self._rate_per_s)
+        subject.cost = max(alike, key=quality) if len(alike) > 1 else latest
         for path, run in usable.items():
             if run is not subject.cost:
-                obstacle = _why_outranked(run, subject.cost, subject.history, self._quality)
+                obstacle = _why_outranked(run, subject.cost, subject.history, quality)
                 remedy = "Pass only one sweep or estimate per engine."
                 self._admits(path, obstacle._replace(remedy=remedy))
 
@@ -401,18 +406,19 @@ class _Quality(NamedTuple):
     realism: int
 
 
-def _quality(run: CostRun, rate_per_s: float | None) -> _Quality:
+def _quality(run: CostRun, deciding: Run | None, rate_per_s: float | None) -> _Quality:
     if isinstance(run, EstimateRun):
         return _Quality(decides_rate=False, has_every_cost=True, realism=1)
     summary = sweep_results.summarise(run)
     costs = [
-        # An overload is a clear result too, which no quieter sweep may hide.
-        "p50" in valid_among(configuration.added_ms) or configuration.kept_up in {"no", "doubtful"}
+        # An overload is a clear result too. Whether it matters at a stated rate is decided first.
+        "p50" in valid_among(configuration.added_ms)
+        or (configuration.kept_up in {"no", "doubtful"} and rate_per_s is None)
         for configuration in summary.configurations
         if configuration.k > summary.configurations[0].k
     ]
     return _Quality(
-        decides_rate=decides_rate(run, rate_per_s),
+        decides_rate=run is deciding,
         has_every_cost=bool(costs) and all(costs) and not summary.doubt,
         realism=2 if is_users_own(run) else 0,
     )
@@ -426,7 +432,7 @@ def _why_outranked(
     name = origin_of(winner).run
     ours, theirs = quality(run), quality(winner)
     if theirs.decides_rate and not ours.decides_rate:
-        return Obstacle(Why.OUTRANKED, f"only {name} decides your rate")
+        return Obstacle(Why.OUTRANKED, f"{name} decides your rate")
     if theirs.has_every_cost and not ours.has_every_cost:
         return Obstacle(Why.OUTRANKED, f"only {name} has a clear cost for every k")
     if ours < theirs:

@@ -71,6 +71,10 @@ class Load(msgspec.Struct, frozen=True):
     kept_up: KeptUp
     is_closed: bool = False
 
+    @property
+    def has_fallen_behind(self) -> bool:
+        return self.kept_up not in {"yes", "unknown"}
+
     def sustains(self, rate: float) -> bool:
         return self.kept_up == "yes" and rate <= self.rate
 
@@ -392,7 +396,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
             is_tested = any(option.sustained or option.load for option in self.options)
             return stated if is_tested else None
         loads = (option.load for option in self.options if option.load)
-        return next((load.rate for load in loads if load.kept_up in {"no", "doubtful"}), None)
+        return next((load.rate for load in loads if load.has_fallen_behind), None)
 
 
 def rate_unit_of(own: OwnWorkload | None) -> str:

@@ -77,14 +77,16 @@ LEAST_SHOWN: Final = 0.005
 
 def cautions_of(costs: Sequence[Cost]) -> list[Caution]:
     """Explain the marks of these costs."""
-    cautions = (
-        Caution("The trials are too noisy to tell.", mark=cost.mark)
-        if cost.is_noisy
-        else Caution("The sweep was distorted.", "Its report says how, and what to do.", cost.mark)
-        for cost in costs
-        if cost.mark
-    )
+    cautions = (_caution_of(cost) for cost in costs if cost.mark)
     return [*dict.fromkeys(cautions), *origin_notes(cost.added for cost in costs)]
+
+
+def _caution_of(cost: Cost) -> Caution:
+    if cost.is_noisy:
+        return Caution("The trials are too noisy to tell.", mark=cost.mark)
+    if cost.is_overloaded:
+        return Caution("This k was overloaded, so its latency would keep growing.", mark=cost.mark)
+    return Caution("The sweep was distorted.", "Its report says how, and what to do.", cost.mark)
 
 
 def label_of(option: Option, advice: Advice) -> str:

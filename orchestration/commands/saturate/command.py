@@ -12,7 +12,7 @@ import msgspec
 
 from orchestration.analysis.search import Attempt, Next, next_step, trials_to_find
 from orchestration.analysis.stats import least_share
-from orchestration.commands.saturate.results import ANSWERS, rate_in_words
+from orchestration.commands.saturate.results import ANSWERS, is_rough, rate_in_words
 from orchestration.config import limits
 from orchestration.config.goal import FIRST_TASKS_PER_S, make_goal
 from orchestration.config.scenario import (
@@ -22,7 +22,7 @@ from orchestration.config.scenario import (
     PlannedTrial,
     Scenario,
 )
-from orchestration.errors import QuorumeterError
+from orchestration.errors import QuorumeterError, UsageError
 from orchestration.findings import wording
 from orchestration.findings.foreseen import foreseen
 from orchestration.findings.threshold_results import why_no_request
@@ -74,6 +74,8 @@ def plan_run(request: SaturateRequest, *, fresh_seed: int) -> tuple[Scenario, Go
     """The scenario and the goal of a request; asks an attached cluster for its followers."""
     # Any rate selects an open loop. The first one is known only with the goal.
     at_a_rate = replace(request.sweep, rate_per_s=request.sweep.rate_per_s or FIRST_TASKS_PER_S)
+    if at_a_rate.users is not None and at_a_rate.custom.locustfile is None:
+        raise UsageError("In saturate, --users applies only to a locustfile. Omit it, or pass -f.")
     scenario = resolve(at_a_rate, fresh_seed=fresh_seed)
     if scenario.custom is not None:
         scenario = replace(scenario, name=f"{scenario.name}-{scenario.custom.run_name}")
@@ -267,7 +269,7 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
     row = measurement.measure(trial)
     measurement.check_leader()
     answer = check_slo(row, goal.threshold)
-    attempts.append(Attempt(step.rung, step.purpose, answer))
+    attempts.append(Attempt(step.rung, step.purpose, answer, is_rough(row)))
     measurement.progress.say(describe(row, goal, answer), is_result=True)
 
 

@@ -19,11 +19,13 @@ from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
 from orchestration.findings.figure import UNRELIABLE, Figure
+from orchestration.findings.keeping_up import is_machine_full
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.threshold_results import why_no_request
 from orchestration.findings.validity import check_slo, for_slo
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
+from orchestration.runs.reasons import Code
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
 from orchestration.text import (
     ABSENT,
@@ -65,6 +67,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
         store_cpu_us, busy: as in a trial, but medians over trials.
         response_ms: the latency of all requests at this rate, if it is not a lower bound.
         shown_ms: as in a sweep's configuration.
+        is_machine_full: whether this machine lacked the CPU time for scheduled tasks.
     """
 
     rate: float
@@ -78,6 +81,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     busy: float | None = None
     response_ms: TrialLatency
     shown_ms: dict[str, Figure] = {}
+    is_machine_full: bool = False
 
     def breach(self, objective: Threshold) -> Figure | None:
         """Return the latency of all requests at this rate, if its value misses the SLO."""
@@ -140,7 +144,8 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
             return "generator"
         # A worse status hides contention at the failed rate, so the sustained rate counts too.
         statuses = {point.status for point in (self.point, above) if point}
-        return "machine" if "machine-bound" in statuses or (above.busy or 0.0) >= BUSY else ""
+        is_busy = above.is_machine_full or (above.busy or 0.0) >= BUSY
+        return "machine" if is_busy or "machine-bound" in statuses else ""
 
 
 class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
@@ -304,6 +309,7 @@ def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str |
         busy=_median(row.machine.busy for row in trials),
         response_ms=TrialLatency(**values_ms),
         shown_ms=configuration.shown_ms,
+        is_machine_full=any(map(is_machine_full, trials)),
     )
 
 
@@ -417,10 +423,16 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
         (_rung_of(row, number, goal), check_slo(row, goal.threshold))
         for number, row in enumerate(trials)
     ]
-    attempts = search.follow(goal.search, tried)
+    rough = {number for number, row in enumerate(trials) if is_rough(row)}
+    attempts = search.follow(goal.search, tried, rough)
     step = search.next_step(goal.search, attempts)
     finding = step if isinstance(step, Finding) else search.partial_result(goal.search, attempts)
     return Trace(k, trials, attempts, finding)
+
+
+def is_rough(row: TrialRow) -> bool:
+    """Without a quorum, an application usually runs out of this machine's CPU time first."""
+    return row.tasks is not None and not row.k and (is_machine_full(row) or row.cause.code in LAGS)
 
 
 def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
@@ -439,6 +451,7 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
 
 # The cores count as busy at this utilization or above: processes then wait for a free core.
 BUSY = 0.9
+LAGS = frozenset({Code.GENERATOR_CPU, Code.SEND_LAG})
 ANSWERS: Mapping[str, str] = {
     "met": "SLO met",
     "missed": "SLO missed",

@@ -134,9 +134,14 @@ def _overload(run: Run, configurations: Sequence[Configuration]) -> tuple[str, s
         return f"k={quorums} {singular if len(some) == 1 else several}"
 
     failing, sustaining = with_answer("no"), with_answer("yes")
-    if not (behind := failing or with_answer("doubtful")):
+    starved = with_answer("machine")
+    if not (behind := failing or with_answer("doubtful") or starved):
         return None
     rate = f"{exact(behind[0].rate or 0.0)} {plural(wording.rate_noun(run.manifest))}/s"
+    if behind is starved:
+        where = format_quorums(each.k for each in starved)
+        cause = "this machine's CPUs were overloaded"
+        return f"It is not known whether k={where} sustains {rate}, because {cause}", ""
     title = f"{named(behind, 'may', 'may')} not sustain {rate}, because a backlog grew"
     if failing:
         title = f"{named(behind, 'does', 'do')} not sustain {rate}"

@@ -73,7 +73,7 @@ def suggest(
 
 
 def is_overloaded_application(configurations: Sequence[Configuration]) -> bool:
-    return any(each.tasks and each.kept_up in {"no", "doubtful"} for each in configurations)
+    return any(each.tasks and each.kept_up not in {"yes", "unknown"} for each in configurations)
 
 
 def suggest_search(run: Run) -> Suggestion:

@@ -227,6 +227,11 @@ class LoadPlan(LoadSettings):
         return self.duration_s > 0 or self.total_requests > 0
 
     @property
+    def schedules_tasks(self) -> bool:
+        """Whether plain Locust users would follow the rate. The live page sets their number."""
+        return self.is_open_loop and self.has_end
+
+    @property
     def warmup_ns(self) -> int:
         return round(self.warmup_s * NS_PER_S)
 

@@ -24,7 +24,7 @@ class Tasks(msgspec.Struct, frozen=True, kw_only=True):
             plain Locust, at this trial's latencies.
         queued: how many tasks found no idle user.
         busy_share: the fraction of the users that tasks would occupy if the application had no
-            queue, in the class where it is highest.
+            queue, in the class where it is highest. Pauses within a task count half.
         pause_s: the mean time that a task spends outside its requests, for the task where it is
             longest.
         overload_errors: the requests that failed as in an overload: after a second or more, with a

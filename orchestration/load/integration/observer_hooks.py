@@ -79,6 +79,8 @@ class ObserverHooks:
     def _on_init(self, environment: Environment, web_ui: WebUI | None, **_: object) -> None:
         self._environment = environment
         self._coordinator = Coordinator(environment, self._end_run)
+        if not self._coordinator.is_worker and plan_from(self._settings).schedules_tasks:
+            environment.dispatcher_class = EvenDispatcher
         if web_ui is not None:
             cluster_page.serve(web_ui, self._steer)
         if origin_ns := os.environ.pop(ORIGIN_VARIABLE, ""):
@@ -97,13 +99,9 @@ class ObserverHooks:
             except (ValueError, OSError) as error:
                 self._abort(str(error))
                 return
-        plan = self._plan
-        # Without an end, this is the live page, which steers plain users by their number.
-        if plan.is_open_loop and plan.has_end:
-            self._environment.dispatcher_class = EvenDispatcher
-            if share := self._coordinator.share:
-                self._scheduled = ScheduledUsers(TaskSchedule(plan, share))
-                self._scheduled.install()
+        if (share := self._coordinator.share) and self._plan.schedules_tasks:
+            self._scheduled = ScheduledUsers(TaskSchedule(self._plan, share))
+            self._scheduled.install()
 
     @property
     def _plan(self) -> LoadPlan:

@@ -7,12 +7,14 @@ Locust has no interface for that, so three of its methods are replaced. Its vers
 
 from __future__ import annotations
 
+import itertools
 import time
+from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final
 
 import gevent
 from gevent.lock import Semaphore
-from locust import TaskSet, User
+from locust import SequentialTaskSet, TaskSet, User
 from locust.dispatch import UsersDispatcher
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
@@ -44,6 +46,15 @@ def why_unschedulable(classes: Collection[type[User]]) -> str:
     return ""
 
 
+def _longest_sequence(holder: Any, within: frozenset[Any] = frozenset()) -> int:
+    """Return the most steps of any `SequentialTaskSet` among the tasks of a class."""
+    nested = {task for task in holder.tasks if isinstance(task, type)} - within
+    inner = [_longest_sequence(task_set, within | nested) for task_set in nested]
+    if issubclass(holder, SequentialTaskSet):
+        return len(holder.tasks) + sum(inner)
+    return max(inner, default=0)
+
+
 class EvenDispatcher(UsersDispatcher):
     """Gives every process users of every class, because each gets an equal share of the arrivals.
 
@@ -68,11 +79,18 @@ class EvenDispatcher(UsersDispatcher):
 
 
 class ScheduledUsers:
-    """The users of one process. They log in as usual, and then wait for the schedule."""
+    """The users of one process. They log in as usual, and then wait for the schedule.
+
+    If all users began a sequence together, its steps would come in waves, and the last ones hardly
+    at all. So such users first run a head start of tasks, which differs from user to user.
+    """
 
     def __init__(self, schedule: TaskSchedule) -> None:
         self.schedule = schedule
         self._logins = Semaphore(LOGINS_AT_ONCE)
+        self._numbers = defaultdict[type[User], "itertools.count[int]"](itertools.count)
+        self._head_starts: dict[Greenlet, int] = {}
+        self._progress_s = time.monotonic()
 
     def install(self) -> None:
         """Must be called before the first user starts."""
@@ -84,13 +102,10 @@ class ScheduledUsers:
     def await_logins(self, greenlets: Collection[Greenlet]) -> str:
         """Block until every user is ready for a task or has stopped; return a problem, or ""."""
         scheduled = [each for each in greenlets if each and not each.args[0].fixed_count]
-        started_s = progress_s = time.monotonic()
-        fewest = len(scheduled)
+        started_s = time.monotonic()
         while late := [each for each in scheduled if each and each not in self.schedule.users]:
             now_s = time.monotonic()
-            if len(late) < fewest:
-                fewest, progress_s = len(late), now_s
-            if now_s > min(progress_s + LOGIN_SILENCE_S, started_s + LONGEST_LOGINS_S):
+            if now_s > min(self._progress_s + LOGIN_SILENCE_S, started_s + LONGEST_LOGINS_S):
                 return (
                     f"After {now_s - started_s:.0f} s, {len(late)} of {len(scheduled)} users have "
                     f"not reached their first task, such as a {type(late[0].args[0]).__name__}. "
@@ -103,6 +118,8 @@ class ScheduledUsers:
         if user.fixed_count:
             _run_user(user)
             return
+        if steps := _longest_sequence(type(user)):
+            self._head_starts[gevent.getcurrent()] = next(self._numbers[type(user)]) % (2 * steps)
         self._logins.acquire()
         try:
             _run_user(user)
@@ -117,6 +134,11 @@ class ScheduledUsers:
         if user.fixed_count or isinstance(task, type) or (pooled and pooled.task is not None):
             _run_next_task(tasks)
             return
+        if pooled is None and self._head_starts.get(gevent.getcurrent()):
+            self._head_starts[gevent.getcurrent()] -= 1
+            self._progress_s = time.monotonic()
+            _run_next_task(tasks)
+            return
         pooled = pooled or self._join(user)
         user._state = LOCUST_STATE_WAITING  # Locust stops such a user at once
         self.schedule.begin_task(pooled, getattr(task, "__code__", None) or type(task).__name__)
@@ -128,11 +150,16 @@ class ScheduledUsers:
 
     def _join(self, user: User) -> PooledUser:
         self._logins.release()
+        self._head_starts.pop(gevent.getcurrent(), None)
+        self._progress_s = time.monotonic()
         return self.schedule.join(type(user).__name__, user.weight)
 
     def _wait(self, tasks: TaskSet) -> None:
         """The schedule replaces the pause after a task, but no other."""
         pooled = self.schedule.users.get(gevent.getcurrent())
+        if pooled is None and gevent.getcurrent() in self._head_starts:
+            gevent.sleep(0)
+            return
         if pooled is None or not pooled.owes_pause:
             _pause(tasks)
             return

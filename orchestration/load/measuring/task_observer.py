@@ -28,6 +28,7 @@ OVERLOAD_ERRORS: Final = frozenset({"http_429", "http_502", "http_503", "http_50
 SLOW_FAILURE_NS: Final = NS_PER_S
 # A task that is still running after this many requests is not merely waiting for the application.
 MANY_REQUESTS: Final = 10
+LONGEST_TASK_NS: Final = 60 * NS_PER_S
 SILENCE_NS: Final = round(CLIENT_TIMEOUT_S * NS_PER_S)
 
 
@@ -84,12 +85,12 @@ class TaskObserver(Observer):
         at_ns = now_ns()
         if at_ns < self._end_ns:
             return False
-        is_drained = not self._unanswered()
-        if is_drained or at_ns >= self._end_ns + SILENCE_NS:
-            self.problem = self._endless_task(at_ns)
+        if unseen := self._unseen_tasks():
+            self.problem = self._why_endless(min(unseen, key=lambda user: user.start_ns), at_ns)
+            return bool(self.problem)
         is_silent = at_ns >= max(self._end_ns, self._last_response_ns) + SILENCE_NS
         is_late = at_ns >= self._end_ns + LONGEST_DRAIN_S * NS_PER_S
-        return is_drained or is_silent or is_late or bool(self.problem)
+        return is_silent or is_late or not self._unanswered()
 
     def _unanswered(self) -> int:
         running = sum(not is_sleeping(greenlet) for greenlet in self._schedule.running())
@@ -98,16 +99,22 @@ class TaskObserver(Observer):
     def _in_flight(self) -> int:
         return self._unanswered()
 
-    def _endless_task(self, at_ns: int) -> str:
-        """Return a message on a task that has never ended, unless it only waits for a response."""
-        for greenlet, user in self._schedule.running().items():
-            is_old = 2 * (at_ns - user.start_ns) > at_ns - self._start_ns
-            is_busy = is_sleeping(greenlet) or user.requests >= MANY_REQUESTS
-            if is_old and is_busy and user.task not in user.pool.times:
-                return (
-                    f"The task {getattr(user.task, 'co_name', user.task)} of {user.pool.name} did "
-                    f"not end once in {(at_ns - self._start_ns) / NS_PER_S:.0f} s. If it is only "
-                    "long, pass a --warmup that is longer. A task that loops forever cannot run at "
-                    "a fixed rate, so remove its loop, or give its class a fixed_count."
-                )
-        return ""
+    def _unseen_tasks(self) -> list[PooledUser]:
+        """The users in a long task that has never ended. The next trial needs its length."""
+        return [
+            user
+            for greenlet, user in self._schedule.running().items()
+            if user.task not in user.pool.times
+            and (is_sleeping(greenlet) or user.requests >= MANY_REQUESTS)
+        ]
+
+    def _why_endless(self, user: PooledUser, at_ns: int) -> str:
+        limit_ns = max(LONGEST_TASK_NS, self._window_start_ns - self._start_ns)
+        if at_ns - user.start_ns < limit_ns:
+            return ""
+        return (
+            f"The task {getattr(user.task, 'co_name', user.task)} of {user.pool.name} did not end "
+            f"once in {limit_ns / NS_PER_S:.0f} s. If it is only long, pass a --warmup that is "
+            "longer. A task that loops forever cannot run at a fixed rate, so remove its loop, or "
+            "give its class a fixed_count."
+        )

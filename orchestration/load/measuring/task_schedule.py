@@ -11,8 +11,7 @@ have no part in that, or the requests that a quorum slows down would become rare
 from __future__ import annotations
 
 import heapq
-import itertools
-from collections import deque
+from collections import Counter, deque
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, Final
 
@@ -57,24 +56,28 @@ class Pool:
     def __init__(self, name: str, weight: float) -> None:
         self.name, self.weight = name, weight
         self.users = self.started = self.ended = self.due = self.queued = 0
-        self.idle: list[tuple[int, int, PooledUser]] = []
+        self.idle: list[tuple[int, float, PooledUser]] = []
         self.waiting: deque[tuple[int, int]] = deque()  # when each was due, and when it came up
         self.times: dict[Hashable, TaskTimes] = {}
         self.first_tasks_ns: list[int] = []
         self.cycles_ns = 0  # the time that its tasks would have taken, with their `wait_time`
 
-    def unloaded_task_s(self) -> float:
+    def unloaded_task_s(self, running: Counter[Hashable]) -> float:
         """Estimate how long a task takes if the application has no queue.
 
         The fastest run of a task is too low if its time varies by itself. The first runs are too
-        high if they already queue behind each other, so only half of their time counts.
+        high if they already queue behind each other, so only half of their time counts. Pauses
+        count half too: they do not grow with the load, and so need less of a reserve.
         """
-        if not self.ended:
+        runs = {task: times.count + running[task] for task, times in self.times.items()}
+        if not runs:
             return 0.0
-        fastest_ns = sum(
-            times.pauses_ns + times.count * times.least_requests_ns for times in self.times.values()
-        )
-        return max(fastest_ns / self.ended, fmean(self.first_tasks_ns or [0]) / 2) / NS_PER_S
+        fastest_ns = [
+            times.pauses_ns / times.count / 2 + times.least_requests_ns
+            for times in self.times.values()
+        ]
+        first_ns = fmean(self.first_tasks_ns or [0]) / 2
+        return max(fmean(fastest_ns, [*runs.values()]), first_ns) / NS_PER_S
 
     def plain_pace(self) -> float:
         requests_ns = sum(times.requests_ns for times in self.times.values())
@@ -88,6 +91,7 @@ class PooledUser:
     Attributes:
         clock_ns: how far the user would have come in plain Locust. The one that is furthest behind
             gets the next task.
+        order: decides at random between users with equal clocks.
         task: what identifies the running task; None between tasks.
         wait_ns: how late the task started, until its first request has taken that over.
         lag_ns: the part of that wait which is the load generator's own.
@@ -99,7 +103,7 @@ class PooledUser:
         "due_ns",
         "is_first",
         "lag_ns",
-        "number",
+        "order",
         "owes_pause",
         "pool",
         "requests",
@@ -110,8 +114,8 @@ class PooledUser:
         "waiter",
     )
 
-    def __init__(self, pool: Pool, number: int) -> None:
-        self.pool, self.number = pool, number
+    def __init__(self, pool: Pool, order: float) -> None:
+        self.pool, self.order = pool, order
         self.waiter = Waiter()
         self.task: Hashable | None = None
         self.clock_ns = self.due_ns = self.start_ns = self.wait_ns = self.lag_ns = 0
@@ -145,9 +149,8 @@ class TaskSchedule:
     def __init__(self, plan: LoadPlan, share: Share) -> None:
         self._plan = plan
         self._offsets_ns = arrival_offsets_ns(plan, share)
-        self._random = plan.random("classes", share.index)
+        self._random = plan.random("users", share.index)
         self._pools: dict[str, Pool] = {}
-        self._numbers = itertools.count()
         self._timer: Any = None
         self._start_ns = self._window_start_ns = 0
         self._next_ns: int | None = None
@@ -158,7 +161,7 @@ class TaskSchedule:
         """Add the calling greenlet as a user."""
         pool = self._pools.setdefault(class_name, Pool(class_name, weight))
         pool.users += 1
-        user = self.users[getcurrent()] = PooledUser(pool, next(self._numbers))
+        user = self.users[getcurrent()] = PooledUser(pool, self._random.random())
         return user
 
     def begin_task(self, user: PooledUser, task: Hashable) -> None:
@@ -170,7 +173,7 @@ class TaskSchedule:
             due_ns, noticed_ns = pool.waiting.popleft()
             start_ns = now_ns()
         else:
-            heapq.heappush(pool.idle, (user.clock_ns, user.number, user))
+            heapq.heappush(pool.idle, (user.clock_ns, user.order, user))
             due_ns = user.waiter.get()
             user.waiter.clear()
             start_ns = noticed_ns = now_ns()
@@ -224,7 +227,8 @@ class TaskSchedule:
 
     def _busy_share(self, pool: Pool) -> float:
         """By Little's law."""
-        return pool.due / self._plan.duration_s * pool.unloaded_task_s() / pool.users
+        running = Counter(user.task for user in self.users.values() if user.pool is pool)
+        return pool.due / self._plan.duration_s * pool.unloaded_task_s(running) / pool.users
 
     def _advance(self) -> None:
         offset_ns = next(self._offsets_ns, None)

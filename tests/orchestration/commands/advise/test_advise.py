@@ -317,7 +317,7 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
     )
     assert re.fullmatch(
         r"your 2,000 writes/s: the maximum throughput with p99 < 50ms is 8\d\d/s; "
-        r"the store missed the SLO at 9\d\d/s",
+        r"the SLO was missed at 9\d\d/s",
         advised.options[1].why[0],
     )
     assert with_rates(writes_per_s=300.0).chosen == {"kv": 1}

@@ -1,0 +1,301 @@
+"""Unmodified locustfiles at a fixed rate, in real Locust, against a server with its own log."""
+
+import textwrap
+import threading
+import time
+from collections import Counter
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from orchestration.analysis.stats import describe_ms
+from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.request import SweepRequest
+from orchestration.errors import UsageError
+from orchestration.load.contract.plan import LoadPlan
+from orchestration.runner.custom import read_workload
+from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
+from orchestration.trials.locust_process import locust_spawner
+from tests.cluster.tool import rows_of
+
+IMPORTS = "import itertools, time, uuid\nfrom locust import *\n"
+WRITER = """
+class Writer(HttpUser):
+    wait_time = between(1, 2)
+    @task
+    def write(self):
+        self.client.post("{path}")
+"""
+LOCK_S = 0.1
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def answer(self):
+        server, path = self.server, self.path.partition("?")[0]
+        with server.guard:
+            server.first_s = server.first_s or time.monotonic()
+            server.log.append((path, self.headers["Session"]))
+            server.open += 1
+        since_s, until_s = (server.first_s + offset_s for offset_s in server.stall_s)
+        if since_s <= time.monotonic() < until_s:
+            time.sleep(until_s - time.monotonic())
+        if path == "/hot":
+            with server.row:
+                time.sleep(LOCK_S)
+        time.sleep({"/slow": 1.0, "/login": 0.1}.get(path, 0))
+        with server.guard:
+            server.open -= 1
+        with suppress(OSError):
+            self.send_response({"/full": 503, "/broken": 500}.get(path, 200))
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+    do_GET = do_POST = answer  # noqa: N815 - the names that http.server calls
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 512
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.guard, self.row = threading.Lock(), threading.Lock()
+        self.log, self.open, self.first_s, self.stall_s = [], 0, 0.0, (0.0, 0.0)
+
+    @property
+    def counts(self):
+        return Counter(path for path, _ in self.log)
+
+
+@pytest.fixture
+def server():
+    with Server() as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture(scope="module")
+def spawn():
+    with locust_spawner() as start:
+        yield start
+
+
+@pytest.fixture
+def write(tmp_path):
+    def write_file(source):
+        path = tmp_path / "shop.py"
+        path.write_text(IMPORTS + textwrap.dedent(source))
+        return path
+
+    return write_file
+
+
+@pytest.fixture
+def run(tmp_path, server, spawn, write):
+    def run_trial(source, rate, duration_s, *, warmup_s=0.0, arrivals="constant", **more):
+        locust_run = LocustRun(
+            scenario="custom",
+            custom=CustomWorkload(kind="locust", path=str(write(source))),
+            url=server.url,
+            folder=tmp_path / "trial",
+            plan=LoadPlan(
+                rate_per_s=rate, warmup_s=warmup_s, duration_s=duration_s, arrivals=arrivals
+            ),
+            **{"users": 20, **more},
+        )
+        return run_locust(locust_run, start=spawn)
+
+    return run_trial
+
+
+@pytest.fixture
+def sweep(tool, server, write):
+    """The file mentions the cluster's URL, so that the sweep accepts another host."""
+
+    def run_sweep(source, *options):
+        path, out = write(f"{source}\n# QUORUMETER_DATABASE_URL"), tool.home / "out"
+        cluster = ("--followers=1", "--k=0", "--trials=1", "--no-locust-html")
+        result = tool.run("sweep", "-f", path, "-H", server.url, *cluster, "--out", out, *options)
+        return result, rows_of(out), rows_of(out, "set_aside.jsonl")
+
+    return run_sweep
+
+
+@pytest.mark.parametrize(("processes", "users"), [(1, 10), (2, 10), (1, 200)])
+def test_a_stall_shows_in_full_and_the_server_counts_as_many_requests(
+    run, server, processes, users
+):
+    """A third of the tasks is due in the stall, so their latencies are even from 0 to 2 s."""
+    server.stall_s = 2.0, 4.0
+    result = run(WRITER.format(path="/write"), 50, 6, processes=processes, users=users)
+    writes = result.operations["POST /write"]
+    assert writes.ok == server.counts["/write"] == result.tasks.total == 300
+    latency_ms = describe_ms(writes.histograms["response"])
+    assert 1_940 - 60 < latency_ms["p99"] < 1_940 + 500
+    assert 1_700 - 60 < latency_ms["p95"] < 1_700 + 500
+    assert (result.tasks.queued > 0) == (users < 100)
+
+
+JOURNEY = """
+class Journey(SequentialTaskSet):
+    @task
+    def cart(self):
+        self.client.get("/cart")
+    @task
+    def pay(self):
+        self.client.get("/form")
+        self.client.post("/pay")
+class Buyer(HttpUser):
+    wait_time = constant(30)
+    tasks = [Journey]
+    def on_start(self):
+        self.client.headers["Session"] = uuid.uuid4().hex
+        self.client.post("/login")
+"""
+
+
+def test_users_log_in_once_keep_their_order_and_send_each_step_at_a_steady_rate(run, server):
+    """Each user gets only one task, so without head starts nobody would pay."""
+    result = run(JOURNEY, 20, 2, users=40)
+    assert server.counts["/login"] == 40
+    assert "POST /login" not in result.operations
+    for session in {session for _, session in server.log}:
+        paths = [path for path, sender in server.log if sender == session]
+        assert paths == ["/login", *["/cart", "/form", "/pay"] * 20][: len(paths)]
+    assert result.tasks.total == 40
+    assert result.operations["GET /cart"].ok == pytest.approx(20, abs=3)
+    assert result.operations["POST /pay"].ok == pytest.approx(20, abs=3)
+
+
+CLASSES = """
+TURNS = itertools.count()
+class Reader(FastHttpUser):
+    weight, wait_time = 3, {reader}
+    @task
+    def read(self):
+        self.client.get("/read")
+class Once(TaskSet):
+    @task
+    def write(self):
+        self.client.post("/write")
+        {then}
+class Writer(FastHttpUser):
+    wait_time, tasks = {writer}, [Once]
+class Job(FastHttpUser):
+    fixed_count, wait_time = 1, constant(1)
+    @task
+    def poll(self):
+        self.client.get("/poll")
+"""
+
+
+@pytest.mark.parametrize(
+    ("reader", "writer", "then", "processes", "share"),
+    [
+        ("between(2, 4)", "constant(1)", "", 1, 1 / 2),
+        ("between(2, 4)", "constant(1)", "", 2, 1 / 2),
+        ("constant_pacing(1)", "constant_throughput(3)", "", 1, 1 / 2),
+        ("constant(0)", "constant(0)", "", 1, 1 / 4),
+        # Locust skips the pause after interrupt(), here after every other task.
+        ("constant(1)", "constant(1)", "if next(TURNS) % 2: self.interrupt()", 1, 2 / 5),
+    ],
+)
+def test_classes_get_the_share_that_their_pauses_give_them_in_plain_locust(
+    run, server, reader, writer, then, processes, share
+):
+    source = CLASSES.format(reader=reader, writer=writer, then=then)
+    result = run(source, 200, 4, warmup_s=1, processes=processes, users=40)
+    assert result.tasks.due["Writer"] / 800 == pytest.approx(share, abs=0.07)
+    assert server.counts["/read"] + server.counts["/write"] == 1_000
+    assert result.tasks.users == 40
+    assert 4 <= server.counts["/poll"] <= 12
+
+
+READ_MOSTLY = """
+class Customer(FastHttpUser):
+    @task(4)
+    def browse(self):
+        self.client.get("/read")
+    @task
+    def buy(self):
+        self.client.post("/hot")
+"""
+
+
+def test_an_overload_of_one_request_is_a_result_and_leaves_no_queue(sweep, server):
+    """The row takes 10 writes per second, and gets 20."""
+    result, (row,), _ = sweep(READ_MOSTLY, "--rate=100", "--duration=4", "--warmup=0", "-u", "200")
+    assert row["stamp"] == "saturated", row["reason"]
+    assert result.stdout.split()[:6] == ["k=0", "does", "not", "sustain", "100", "tasks/s."]
+    assert (row["unfinished"], server.open, row["arrivals"]) == (0, 0, "poisson")
+    assert row["samples"] == len(server.log)
+
+
+@pytest.mark.parametrize(("path", "status"), [("/full", "saturated"), ("/broken", "invalid")])
+def test_only_the_errors_of_an_overload_count_as_one(sweep, path, status):
+    source = READ_MOSTLY.replace("/hot", path)
+    _, (row,), _ = sweep(source, "--rate=50", "--duration=2", "--warmup=0")
+    assert row["stamp"] in {status, "generator-bound"}
+    assert (row["tasks"]["overload_errors"] > 0) == (status == "saturated")
+
+
+def test_too_few_users_are_the_limit_of_the_load_generator(sweep):
+    result, (row,), _ = sweep(WRITER.format(path="/slow"), "--rate=10", "-u5", "-t3", "--warmup=0")
+    assert (row["stamp"], row["reason_code"]) == ("generator-bound", "few_users")
+    assert "Raise --users, or omit it." in " ".join(result.stdout.split())
+    assert "not sustain" not in result.stdout
+
+
+def test_long_tasks_get_more_users_and_a_longer_warm_up(sweep):
+    source = WRITER.format(path="/form") + "        time.sleep(2)\n        self.client.post('/pay')"
+    _, (row,), repeated = sweep(source, "--rate=20", "-t4", "--warmup=0", "--arrivals=constant")
+    assert repeated[0]["reason_code"] == "few_users"
+    assert row["tasks"]["users"] > 40
+    assert row["tasks"]["queued"] == 0
+    assert row["operations"]["POST /pay"]["ok"] == pytest.approx(80, abs=4)
+
+
+def test_a_queue_is_bounded_by_dropping_tasks(run, server):
+    result = run(WRITER.format(path="/hot"), 100, 8, users=5)
+    assert result.dropped > 500
+    assert result.offered == result.dropped + result.completed == 800
+    assert result.completed == len(server.log)
+
+
+def test_a_task_that_loops_forever_is_refused(run):
+    source = """
+    class Looper(HttpUser):
+        @task
+        def forever(self):
+            while True:
+                self.client.get("/read")
+                time.sleep(0.5)
+    """
+    with pytest.raises(LoadgenError, match="The task forever of Looper did not end once in 60 s"):
+        run(source, 1, 2)
+
+
+def test_a_task_that_outlasts_the_trial_is_awaited_for_its_length(run):
+    result = run(WRITER.format(path="/read") + "        time.sleep(3)", 5, 1)
+    assert 3 <= result.tasks.pause_s < 4
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("fixed_count = 3", "all of its user classes have a fixed_count"),
+        ("def run(self): pass", "Writer has a loop of its own"),
+    ],
+)
+def test_a_file_that_cannot_be_scheduled_is_refused_only_with_a_rate(write, line, reason):
+    options = {"locustfile": write(f"{WRITER}    {line}")}
+    assert read_workload(SweepRequest.from_options(options))[0].kind == "locust"
+    with pytest.raises(UsageError, match=reason):
+        read_workload(SweepRequest.from_options(options | {"rate_per_s": 5.0}))
