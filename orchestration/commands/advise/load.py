@@ -52,10 +52,11 @@ def load_of(configuration: Configuration, per_task: float | None) -> Load:
 def deciding_sweep(newest_first: Sequence[Run], rate_per_s: float) -> Run | None:
     """Return the newest sweep of the newest workload that shows whether k sustains a rate.
 
-    A sweep does not count if a newer one fell behind at the same or a lower load.
+    A sweep does not count if a newer one fell behind at the same or a lower load. If none shows
+    it, but some fell behind at higher rates, the newest one that kept up still has a cost.
     """
     own = [run for run in newest_first if is_users_own(run)]
-    fell_behind_at = math.inf
+    fell_behind_at, steady = math.inf, []
     for run in own:
         configurations = configurations_of(run.rows, run.manifest.ack)
         synchronous = next((each for each in configurations if each.k), None)
@@ -64,11 +65,13 @@ def deciding_sweep(newest_first: Sequence[Run], rate_per_s: float) -> Run | None
         load = load_of(synchronous, None)
         if load.has_fallen_behind and load.rate <= rate_per_s:
             return run
-        if load.sustains(rate_per_s) and load.rate < fell_behind_at:
-            return run
+        if load.kept_up == "yes" and load.rate < fell_behind_at:
+            if load.sustains(rate_per_s):
+                return run
+            steady.append(run)
         if load.has_fallen_behind:
             fell_behind_at = min(fell_behind_at, load.rate)
-    return None
+    return steady[0] if steady and fell_behind_at < math.inf else None
 
 
 def is_paced(configuration: Configuration) -> bool:

@@ -215,7 +215,7 @@ class _Selector:
         if self._rate_per_s and len(alike) > 1:
             sweeps = [run for run in alike if isinstance(run, Run)]
             deciding = deciding_sweep(sweeps, self._rate_per_s)
-        quality = partial(_quality, deciding=deciding, rate_per_s=self._rate_per_s)
+        quality = partial(_quality, deciding=deciding)
         subject.cost = max(alike, key=quality) if len(alike) > 1 else latest
         for path, run in usable.items():
             if run is not subject.cost:
@@ -406,14 +406,13 @@ class _Quality(NamedTuple):
     realism: int
 
 
-def _quality(run: CostRun, deciding: Run | None, rate_per_s: float | None) -> _Quality:
+def _quality(run: CostRun, deciding: Run | None) -> _Quality:
     if isinstance(run, EstimateRun):
         return _Quality(decides_rate=False, has_every_cost=True, realism=1)
     summary = sweep_results.summarise(run)
     costs = [
-        # An overload is a clear result too. Whether it matters at a stated rate is decided first.
-        "p50" in valid_among(configuration.added_ms)
-        or (configuration.kept_up in {"no", "doubtful"} and rate_per_s is None)
+        # An overload is a clear result too, which no quieter sweep may hide.
+        "p50" in valid_among(configuration.added_ms) or configuration.kept_up in {"no", "doubtful"}
         for configuration in summary.configurations
         if configuration.k > summary.configurations[0].k
     ]
@@ -432,7 +431,7 @@ def _why_outranked(
     name = origin_of(winner).run
     ours, theirs = quality(run), quality(winner)
     if theirs.decides_rate and not ours.decides_rate:
-        return Obstacle(Why.OUTRANKED, f"{name} decides your rate")
+        return Obstacle(Why.OUTRANKED, f"{name} says more about your rate")
     if theirs.has_every_cost and not ours.has_every_cost:
         return Obstacle(Why.OUTRANKED, f"only {name} has a clear cost for every k")
     if ours < theirs:

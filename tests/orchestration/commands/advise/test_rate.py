@@ -1,0 +1,142 @@
+"""The memo holds only up to the load at which the user's own workload was measured."""
+
+import json
+import re
+import shlex
+
+import pytest
+
+from orchestration.cli.main import run as run_command
+from orchestration.errors import ExitCode
+from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.report import simulated_custom
+
+BACKLOG = {
+    "stamp": "saturated",
+    "reason_code": "backlog",
+    "reason_values": {"growth": 60, "open": 70},
+}
+FASTEST_MS = {"GET /products": 0, "POST /cart": 4, "POST /checkout": 20}
+
+
+@pytest.fixture
+def reports(tmp_path):
+    return Reports(tmp_path)
+
+
+def paced(reports, custom=simulated_custom.LOCUSTFILE):
+    return reports.sweep(custom, url="", row={"offered_rate": 6.3, "achieved_rate": 6.3})
+
+
+def scheduled(reports, rate, behind=(), custom=simulated_custom.LOCUSTFILE):
+    """Three trials of k=0 to 2, in which each task sends two requests."""
+    row = {"rate": rate, "users": None, "offered_rate": 2 * rate, "achieved_rate": 2 * rate}
+    row["tasks"] = {"users": 20, "due": {"Customer": 1_050}}
+    name = reports.sweep(custom, url="", row=row)
+    path = reports.root / name / "trials.jsonl"
+    trials = [json.loads(line) for line in path.read_text().splitlines()]
+    for trial in trials:
+        trial["fastest_ms"] = {request: 3 + trial["k"] * ms for request, ms in FASTEST_MS.items()}
+        trial |= dict(behind).get(trial["k"], {})
+    path.write_text("".join(f"{json.dumps(trial)}\n" for trial in trials))
+    return name
+
+
+def overloaded(reports, rate):
+    return scheduled(reports, rate, {1: BACKLOG, 2: BACKLOG})
+
+
+@pytest.fixture
+def advise(reports, capsys):
+    def run(*options):
+        exit_code = run_command(["advise", "--out", str(reports.root), *options])
+        return exit_code, " ".join(capsys.readouterr().out.split())
+
+    return run
+
+
+def test_the_cost_names_its_load_and_no_throughput_that_pauses_decide(reports, advise):
+    paced(reports)
+    exit_code, text = advise()
+    assert exit_code == ExitCode.OK
+    assert " at 6.30 requests/s " in text
+    assert "hroughput" not in (reports.root / "advice" / "summary.md").read_text("utf-8")
+
+
+def test_the_throughput_of_users_without_pauses_is_reported(reports, advise):
+    reports.sweep(url="", row={"users": 1})
+    assert "Throughput -4" in advise()[1]
+
+
+@pytest.mark.parametrize("requirement", [(), ("--require", "mean<300ms")])
+def test_a_rate_above_the_measured_one_is_not_known(reports, advise, requirement):
+    paced(reports)
+    assert advise("--writes-per-s=6", *requirement)[0] == ExitCode.OK
+    exit_code, text = advise("--writes-per-s=20", *requirement)
+    assert exit_code == ExitCode.UNKNOWN
+    assert "is taken as 20 requests/s" in text
+    command = shlex.split(re.search(r"`(quorumeter sweep .*?)`", text)[1])
+    assert command[-2:] == ["--rate", "20"]
+    assert "--users" not in command
+
+
+def test_a_synthetic_workload_only_warns(reports, advise):
+    paced(reports, simulated_custom.PGBENCH)
+    exit_code, text = advise("--writes-per-s=20")
+    assert exit_code == ExitCode.OK
+    assert "may be higher at your 20 writes/s" in text
+
+
+@pytest.mark.parametrize("options", [(), ("--writes-per-s=20",)])
+def test_an_overload_comes_first_and_no_quieter_sweep_hides_it(reports, advise, options):
+    paced(reports)
+    overloaded(reports, 20)
+    exit_code, text = advise(*options)
+    assert exit_code == ExitCode.BREACHED
+    assert text.startswith(
+        "Synchronous replication (k=1-2) does not sustain 20 tasks/s. `POST /checkout` slows most."
+    )
+    assert "or a nearer standby" in text
+
+
+def test_an_overload_comes_before_a_k_that_meets_the_limits_but_can_lose_data(reports, advise):
+    overloaded(reports, 20)
+    _, text = advise("--writes-per-s=25", "--require=mean<300ms")
+    assert text.startswith("Synchronous replication (k=1-2) does not sustain 25 tasks/s.")
+
+
+def test_the_quorum_is_not_blamed_if_k0_falls_behind_too(reports, advise):
+    scheduled(reports, 20, dict.fromkeys(range(3), BACKLOG))
+    _, text = advise()
+    assert "and neither does k=0" in text
+    assert "nearer standby" not in text
+
+
+@pytest.mark.parametrize(
+    ("trouble", "why"),
+    [
+        (BACKLOG | {"machine": {"busy": 0.9}}, "this machine's CPUs were overloaded"),
+        (BACKLOG | {"machine": {"busy": 0.2, "stolen": 0.4}}, "CPUs were overloaded"),
+        ({"backlogs": {"POST /checkout": [1, 9]}}, "a backlog grew in the sweep"),
+    ],
+)
+def test_a_doubtful_limit_decides_nothing(reports, advise, trouble, why):
+    scheduled(reports, 20, {1: trouble, 2: trouble})
+    exit_code, text = advise("--writes-per-s=20")
+    assert exit_code == ExitCode.UNKNOWN
+    assert why in text
+
+
+def test_each_rate_is_decided_by_the_sweep_that_reaches_it(reports, advise):
+    scheduled(reports, 10)
+    overloaded(reports, 20)
+    codes = [advise(f"--writes-per-s={rate}")[0] for rate in (5, 10, 15, 20, 30)]
+    assert codes == [0, 0, ExitCode.UNKNOWN, ExitCode.BREACHED, ExitCode.BREACHED]
+    assert "is taken as 10 tasks/s (about 20.0 requests/s)" in advise("--writes-per-s=10")[1]
+
+
+@pytest.mark.parametrize("custom", [simulated_custom.LOCUSTFILE, simulated_custom.SQL])
+def test_an_older_sweep_does_not_overrule_a_newer_overload(reports, advise, custom):
+    scheduled(reports, 260, custom=custom)
+    overloaded(reports, 80)
+    assert advise("--writes-per-s=60")[0] == ExitCode.UNKNOWN
