@@ -37,7 +37,7 @@ def scheduled(reports, rate, behind=(), custom=simulated_custom.LOCUSTFILE):
     trials = [json.loads(line) for line in path.read_text().splitlines()]
     for trial in trials:
         trial["fastest_ms"] = {request: 3 + trial["k"] * ms for request, ms in FASTEST_MS.items()}
-        trial |= dict(behind).get(trial["k"], {})
+        trial.update(dict(behind).get(trial["k"], {}))
     path.write_text("".join(f"{json.dumps(trial)}\n" for trial in trials))
     return name
 
