@@ -7,14 +7,15 @@ import signal
 import subprocess
 import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from tests.cluster.background import tool
-from tests.cluster.shop_script import DELAY_MS, documented_script
-from tests.cluster.tool import assert_told
+from tests.cluster.shop_script import DELAY_MS, documented_script, script_of
+from tests.cluster.tool import assert_told, rows_of
 from tests.docs.pages import ROOT
 
 __all__ = ["tool"]
@@ -34,16 +35,21 @@ def added_ms(rows, name):
     return fastest_ms[1] - fastest_ms[0]
 
 
-def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, require_server, require_program):
+@pytest.fixture
+def in_shop(tool, require_server, require_program):
+    """Runs commands in a copy of the example, and returns their exit code and their output."""
     require_server("postgres")
     shutil.copytree(ROOT / "docs/examples/shop", tool.home, dirs_exist_ok=True)
+    return partial(run_script, tool, require_program("bash"))
+
+
+def run_script(tool, bash, script):
     environment = tool.environment
     environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"]])
-    script = documented_script()
     log = tool.home / "shell.log"
     with log.open("w") as output:
         shell = subprocess.Popen(
-            [require_program("bash"), "-c", script],
+            [bash, "-c", script],
             cwd=tool.home,
             env=environment,
             stdin=subprocess.DEVNULL,
@@ -56,11 +62,40 @@ def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, require_server, re
     finally:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGTERM)
+    return exit_code, " ".join(log.read_text().split())
+
+
+def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, in_shop):
+    exit_code, output = in_shop(documented_script())
     trials = next(tool.home.glob("reports/**/trials.jsonl"), None)
-    assert trials, log.read_text()
+    assert trials, output
     assert_told(exit_code, tool.home / "reports")
     # A busy machine makes trials invalid, but does not change how often a request waits.
     rows = [json.loads(line) for line in trials.read_text().splitlines()]
     for name, commits in COMMITS.items():
         assert added_ms(rows, name) / DELAY_MS == pytest.approx(commits, abs=0.4, rel=0.12), name
-        assert name in log.read_text()
+        assert name in output
+
+
+def test_the_pool_cannot_carry_the_rate_at_k1_and_the_memo_does_not_recommend_it(tool, in_shop):
+    """On a busy machine, the memo may not know whose limit that is."""
+    exit_code, output = in_shop(script_of("own-workload", "At your real rate"))
+    rows = [row for row in rows_of(tool.home / "reports") if row["k"] == 1]
+    assert len(rows) == 2, output
+    assert all(row["stamp"] != "ok" and row["achieved_rate"] < 60 for row in rows)
+    advice = json.loads((tool.home / "reports/advice/advice.json").read_text())
+    assert not advice["chosen"]
+    is_rejected = "Synchronous replication (k=1) does not sustain 80 tasks/s" in output
+    assert exit_code == (99 if is_rejected else 2)
+    assert is_rejected or "CPUs were overloaded" in output or "load generator" in output
+
+
+def test_saturate_drives_the_application_with_workers(tool, in_shop):
+    """The command of the guide, made short. The pool allows 50 tasks/s."""
+    shorter = "--k 1 --start 25 --precision 50% --confirm 1 --duration 3 --workers 2"
+    exit_code, output = in_shop(f"{script_of('throughput', 'An application').strip()} {shorter}")
+    assert exit_code == 0, output
+    summary = json.loads((tool.home / "reports/latest/saturation.json").read_text())
+    assert summary["unit"] == "task"
+    assert 10 < summary["results"][0]["rate"] <= 50
+    assert {row["arrivals"] for row in rows_of(tool.home / "reports")} == {"poisson"}

@@ -441,3 +441,19 @@ def _climb_to_confirmation():
     """The answers of a store of 1,000/s, up to the first confirming trial."""
     _, attempts = find(SEARCH, exact(1_000))
     return [attempt.answer for attempt in attempts if attempt.purpose == "search"]
+
+
+@given(st.floats(150, 10_000))
+def test_a_rough_limit_is_found_within_half_a_doubling_in_fewer_trials(limit):
+    def store(rate):
+        return "met" if rate <= limit else "missed"
+
+    attempts: list[Attempt] = []
+    while isinstance(step := next_step(SEARCH, attempts), Next):
+        answer = store(SEARCH.rate_per_s(step.rung))
+        attempts.append(Attempt(step.rung, step.purpose, answer, is_rough=answer == "missed"))
+    assert limit / 2**0.5 < SEARCH.rate_per_s(step.rung) <= limit
+    assert len(attempts) < len(find(SEARCH, store)[1])
+    rough = {number for number, attempt in enumerate(attempts) if attempt.is_rough}
+    tried = [(attempt.rung, attempt.answer) for attempt in attempts]
+    assert search_rules.follow(SEARCH, tried, rough) == attempts

@@ -1,0 +1,177 @@
+"""The search, the audit and the choice of users, on a model of a hot row beside fast reads."""
+
+import random
+from dataclasses import replace
+from functools import partial
+from statistics import fmean
+
+import msgspec
+import pytest
+
+from orchestration.commands.saturate.command import search
+from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
+from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.goal import make_goal
+from orchestration.config.scenario import PlannedTrial
+from orchestration.errors import UsageError
+from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
+from orchestration.load.contract.tasks import Tasks
+from orchestration.runner import measurement as measurement_module
+from orchestration.runner.custom import with_digests
+from orchestration.runner.measurement import Measurement
+from orchestration.runner.progress import Progress
+from orchestration.runs.reasons import Code
+from tests.orchestration.commands.sweep.faked import SCENARIO, FakeCluster, new_run
+from tests.orchestration.stand_ins import group_of
+
+pytestmark = pytest.mark.usefixtures("no_charts")
+
+COMMIT_S, READ_S, WARMUP_S = 0.1, 0.002, 2.0
+
+
+@pytest.fixture
+def scenario(tmp_path, monkeypatch):
+    monkeypatch.setattr(measurement_module, "QUIET_S", 0)
+    (path := tmp_path / "shop.py").touch()
+    custom = with_digests(CustomWorkload(kind="locust", path=str(path)), None)
+    changes = {"workload": "custom", "quorums": (1,), "warmup_s": WARMUP_S, "arrivals": "poisson"}
+    return replace(SCENARIO, custom=custom, **changes)
+
+
+def requests_of(rate, end_s, write_share, seed):
+    """Yield the name, the due time and the end of each request."""
+    chance, due_s, free_s = random.Random(seed), 0.0, 0.0
+    while (due_s := due_s + chance.expovariate(rate)) < end_s:
+        if chance.random() < write_share:
+            free_s = max(free_s, due_s) + COMMIT_S
+            yield "write", due_s, free_s
+        else:
+            yield "read", due_s, due_s + READ_S
+
+
+def operation_of(latencies_s):
+    histograms = {name: LatencyCounts() for name in QUANTITIES}
+    for latency_s in latencies_s:
+        for name in ("response", "service"):
+            histograms[name].add(round(latency_s * 1e9))
+        histograms["send_delay"].add(0)
+    return OperationResult(ok=len(latencies_s), errors={}, histograms=histograms)
+
+
+def hot_row(write_share, trial, *_, **tasks):
+    rate, duration_s = trial.rate_per_s or 10.0, trial.duration_s or 10.0
+    end_s = WARMUP_S + duration_s
+    requests = [*requests_of(rate, end_s, write_share, trial.seed)]
+    measured = [request for request in requests if request[1] >= WARMUP_S]
+
+    def open_at(at_s, names):
+        return sum(name in names and due_s < at_s <= done_s for name, due_s, done_s in requests)
+
+    names = {name for name, _, _ in measured}
+    return TrialResult(
+        operations={
+            name: operation_of([done - due for each, due, done in measured if each == name])
+            for name in names
+        },
+        offered=len(measured),
+        dropped=0,
+        unfinished=0,
+        measured_s=duration_s,
+        ended_early=False,
+        ok_in_window=sum(WARMUP_S <= done_s < end_s for _, _, done_s in requests),
+        open_at_start=open_at(WARMUP_S, names),
+        open_at_end=open_at(end_s, names),
+        backlogs={name: (open_at(WARMUP_S, {name}), open_at(end_s, {name})) for name in names},
+        fastest_ms={"write": 1_000 * COMMIT_S, "read": 1_000 * READ_S},
+        tasks=Tasks(users=trial.users, due={"Customer": len(measured)}, **tasks),
+    )
+
+
+def measured(folder, scenario, run_trial, schedule, **details):
+    run = new_run(folder, scenario, **details)
+    clusters = group_of({scenario.clusters()[0]: FakeCluster()})
+    Measurement(scenario, run, clusters, run_trial=run_trial, progress=Progress()).execute(schedule)
+    return run.folder.path
+
+
+def true_limit(write_share, limit_s):
+    """The highest rate with that mean latency, by the formula for an M/D/1 queue."""
+    wait_s = (limit_s - (1 - write_share) * READ_S) / write_share - COMMIT_S
+    return 2 * wait_s / (2 * wait_s + COMMIT_S) / COMMIT_S / write_share
+
+
+@pytest.mark.parametrize(("write_share", "limit_s"), [(0.75, 0.2), (0.75, 0.5), (0.1, 0.5)])
+def test_the_search_finds_the_limit_of_a_hot_row(tmp_path, scenario, write_share, limit_s):
+    """With few writes the mean stays below the limit, and only their backlog shows an overload."""
+    ratios = []
+    for seed in range(0, 800, 100):
+        seeded = replace(scenario, seed=seed)
+        goal = make_goal(seeded, f"mean<{limit_s}s", precision=0.1, confirm=3, may_lengthen=True)
+        folder = measured(
+            tmp_path / str(seed),
+            seeded,
+            partial(hot_row, write_share),
+            partial(search, goal),
+            run_type="saturate",
+            saturation=msgspec.to_builtins(goal),
+        )
+        summary = SATURATE.summarise(SATURATE.read(folder))
+        assert summary.rate_unit == "tasks/s"
+        ratios.append(summary.results[0].rate / true_limit(write_share, limit_s))
+    assert fmean(ratios) == pytest.approx(1, abs=0.1)
+    assert all(0.8 < ratio < 1.2 for ratio in ratios), ratios
+
+
+@pytest.mark.parametrize(
+    ("users", "trouble", "attempts", "code"),
+    [
+        (None, {"queued": 50, "busy_share": 0.9}, [(20, 2.0), (108, 2.0)], ""),
+        (5, {"queued": 50, "busy_share": 0.9}, [(5, 2.0)], Code.FEW_USERS),
+        (None, {"queued": 50, "busy_share": 0.1}, [(20, 2.0)], ""),
+        (None, {"pause_s": 7.0}, [(20, 2.0), (20, 7.0)], ""),
+        (None, {"overload_errors": 20}, [(20, 2.0)], Code.OVERLOAD_ERRORS),
+    ],
+)
+def test_a_trial_is_repeated_only_with_what_it_lacked(
+    tmp_path, scenario, users, trouble, attempts, code
+):
+    seen, rows = [], []
+
+    def run_trial(trial, *_):
+        seen.append((trial.users, trial.warmup_s))
+        return hot_row(0.1, trial, **trouble if len(seen) == 1 else {})
+
+    def schedule(measurement):
+        rows.append(measurement.run(PlannedTrial(0, 1, 1, "memory", rate_per_s=10.0)))
+
+    measured(tmp_path / "out", replace(scenario, users=users), run_trial, schedule)
+    assert (seen, rows[0].reason_code) == (attempts, code)
+
+
+def test_dropped_tasks_are_an_overload_even_with_many_errors(tmp_path, scenario):
+    rows = []
+
+    def run_trial(trial, *_):
+        result = hot_row(0.1, trial)
+        failing = replace(result.operations["read"], errors={"http_500": 50})
+        return replace(result, dropped=9, operations=result.operations | {"read": failing})
+
+    def schedule(measurement):
+        rows.append(measurement.run(PlannedTrial(0, 1, 1, "memory")))
+
+    measured(tmp_path / "out", scenario, run_trial, schedule)
+    assert (rows[0].status, rows[0].reason_code) == ("saturated", Code.TASKS_DROPPED)
+
+
+def test_an_application_is_searched_from_a_low_rate_and_the_largest_k(scenario):
+    scenario = replace(scenario, quorums=(0, 1))
+    goal = make_goal(scenario, None, precision=0.1, confirm=3, may_lengthen=True)
+    assert (goal.objective, goal.search.first_rate_per_s, goal.quorums) == ("p95 < 1s", 10, (1, 0))
+    assert goal.search_duration_s(scenario, 10) * 10 > 200  # the samples of a p95
+    assert goal.confirm_duration_s(scenario, 1_000) == 20
+
+
+def test_a_request_limit_is_refused_for_tasks(scenario):
+    with pytest.raises(UsageError, match="counts tasks"):
+        replace(scenario, total_requests=100)
