@@ -27,8 +27,6 @@ _ADVICE_OF_GROUPS: Final = {
         _ANY: "Omit it: the command exits when it has finished.",
     },
     "-u --users": {
-        "--start": "It tries fixed rates. Set the first with --start, or run `quorumeter sweep "
-        "-u 10` instead.",
         "--rate": "Set the load with --rate.",
     },
     "-r --spawn-rate": {

@@ -226,8 +226,8 @@ def parse_precision(text: str, name: str) -> float:
         'quorumeter saturate --engine postgres --followers 2 --slo "p99 < 20ms"': (
             "Measure a local PostgreSQL cluster with two standbys."
         ),
-        "quorumeter saturate -f locustfile.py --attach postgresql://db --k 0,1": (
-            "Measure a running application at each k of its database."
+        "quorumeter saturate -f locustfile.py --k 0,3": (
+            "Run the tasks of your locustfile at rising rates."
         ),
     },
     usual=(

@@ -111,6 +111,12 @@ class SweepRequest:
                 "--rate cannot be used with --workload seed, which runs a fixed number of clients "
                 "(closed loop). Pass --users instead."
             )
+        if self.rate_per_s is not None and self.users is not None and not self.custom.locustfile:
+            raise UsageError(
+                "--rate and --users cannot be combined: --rate sends requests on a schedule (open "
+                "loop), and --users runs clients that wait for each response (closed loop). Pass "
+                "only one of them."
+            )
 
     def over(self, base: Self) -> Self:
         """This request, completed by ``base``, but not by settings that it excludes.

@@ -172,9 +172,8 @@ class Scenario(LoadSettings):
             raise UsageError("Pass either --rate (open loop) or --users (closed loop).")
         if self.rate_per_s is not None and self.users is not None and not self.has_plain_users:
             raise UsageError(
-                "--rate and --users cannot be combined, except for the plain users of a "
-                "locustfile. --rate sends requests on a schedule (open loop), and --users runs "
-                "clients that wait for each response (closed loop). Pass only one of them."
+                "--users can be combined with a rate only for plain Locust users, who take the "
+                "tasks. This workload needs no users for that, so omit --users."
             )
         if self.schedules_tasks and self.total_requests is not None:
             raise UsageError(

@@ -15,7 +15,7 @@ from orchestration.findings.configurations import Configuration, configurations_
 from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.validity import with_headline
-from orchestration.report.markup import code, literal
+from orchestration.report.markup import code
 from orchestration.report.sections import shortened
 from orchestration.runs.records import Run
 from orchestration.text import exact, plural
@@ -123,7 +123,7 @@ def how_understood(advice: Advice) -> Iterator[tuple[str, str]]:
             text = f"{exact(rate)} {own.rate_unit}"
             if own.requests_per_task:
                 text += f" (about {rate_in_words(rate * own.requests_per_task)} requests/s)"
-            text += f" of {literal(own.description)}, including any that only read"
+            text += " of your workload, including any that only read"
             yield engine, f"`--writes-per-s` is taken as {text}."
 
 

@@ -72,10 +72,13 @@ class SaturateRequest:
 
 def plan_run(request: SaturateRequest, *, fresh_seed: int) -> tuple[Scenario, Goal]:
     """The scenario and the goal of a request; asks an attached cluster for its followers."""
+    if request.sweep.users is not None and request.sweep.custom.locustfile is None:
+        raise UsageError(
+            "saturate tries fixed rates, so --users applies only to a locustfile. Set the first "
+            "rate with --start, or run `quorumeter sweep -u 10` instead."
+        )
     # Any rate selects an open loop. The first one is known only with the goal.
     at_a_rate = replace(request.sweep, rate_per_s=request.sweep.rate_per_s or FIRST_TASKS_PER_S)
-    if at_a_rate.users is not None and at_a_rate.custom.locustfile is None:
-        raise UsageError("In saturate, --users applies only to a locustfile. Omit it, or pass -f.")
     scenario = resolve(at_a_rate, fresh_seed=fresh_seed)
     if scenario.custom is not None:
         scenario = replace(scenario, name=f"{scenario.name}-{scenario.custom.run_name}")

@@ -128,7 +128,7 @@ def test_confirming_trials_come_last_in_blocks_of_all_k(tmp_path):
 
     search(tmp_path, FakeCluster(), trial)
     searching, confirming = cells[:-6], cells[-6:]
-    assert all(cell.duration_s is None for cell in confirming)
+    assert all(cell.duration_s == SCENARIO.duration_s for cell in confirming)
     assert all(cell.duration_s == 0.5 * (SCENARIO.duration_s or 0) for cell in searching)
     blocks = [confirming[start : start + 2] for start in (0, 2, 4)]
     assert all({cell.k for cell in block} == {0, 1} for block in blocks)
@@ -141,14 +141,14 @@ def test_rate_that_is_not_confirmed_is_followed_by_a_lower_one_that_is(tmp_path)
 
     def trial(cell):
         cells.append(cell)
-        is_worn = cell.k == 1 and cell.duration_s is None
+        is_worn = cell.k == 1 and cell.duration_s == SCENARIO.duration_s
         return sustaining({0: 1_000, 1: 470 if is_worn else 500})(cell)
 
     _, run, _ = search(tmp_path, FakeCluster(), trial)
     first, second = SATURATE.write(run.path).summary.results
     assert (first.confirmed, second.confirmed) == ((3, 3), (3, 3))
     assert (second.rate or 0) <= 470 < (second.next_rate or 0)
-    confirming = [cell.k for cell in cells if cell.duration_s is None]
+    confirming = [cell.k for cell in cells if cell.duration_s == SCENARIO.duration_s]
     assert [sorted(confirming[start : start + 2]) for start in (0, 2, 4)] == [[0, 1]] * 3
     assert confirming[6:] == [1, 1]
 

@@ -378,7 +378,7 @@ def test_no_lower_rate_follows_a_pilots_low_rate(tmp_path):
 
 
 def test_advice_names_the_workload_of_its_cost(tmp_path):
-    run = read_run(write_run(tmp_path / "sweep", sweep(), SQL))
+    run = read_run(write_run(tmp_path / "sweep", sweep(users=2), SQL))
     conditions = Conditions(failures_per_year=2.0, writes_per_s=100.0, requirements=())
     advice = advise([run], [losses(60)], conditions, [searched(tmp_path / "search", "pay")])
     page = advise_report.document(advice, advise_command._footnote([run]))
