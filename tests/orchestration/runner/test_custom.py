@@ -62,11 +62,11 @@ def resolve(tmp_path, monkeypatch, as_if_installed):  # noqa: ARG001 - fixtures 
 
     monkeypatch.setattr(custom, "inspect_locustfile", inspect)
 
-    def resolve(locustfile=None, *, needs_rate=False, **options):
+    def resolve(locustfile=None, **options):
         request = SweepRequest.from_options(
             {"locustfile": locustfile and Path(locustfile), **options}
         )
-        return benchmark.resolve(request.without_unused()[0], fresh_seed=1, needs_rate=needs_rate)
+        return benchmark.resolve(request.without_unused()[0], fresh_seed=1)
 
     return resolve
 
@@ -83,8 +83,7 @@ def resolve(tmp_path, monkeypatch, as_if_installed):  # noqa: ARG001 - fixtures 
         ("sql.py", {"engine": "valkey"}, "SqlUser in sql.py requires a SQL database"),
         ("sql.py", {"attach_url": DATABASE, "init_file": Path("schema.sql")}, "--init cannot"),
         ("sql.py", {"engine": "postgres", "init_file": Path("no.sql")}, "Cannot read .*no.sql"),
-        ("locust.py", {"rate_per_s": 5.0}, "--rate cannot be used with locust.py"),
-        ("locust.py", {"needs_rate": True}, "closed loop, which has no rate"),
+        ("kv.py", {"rate_per_s": 5.0, "users": 3}, "only for plain Locust users"),
         ("locust.py", {"engine": "mongodb"}, "each client chooses k"),
         ("locust.py", {"engine": "valkey"}, "each client chooses k"),
         ("locust.py", {"thresholds": ("p99 of write < 1s",)}, "in quotes"),
@@ -113,6 +112,23 @@ def test_plain_users_get_a_closed_loop_and_are_told_so(resolve, capsys):
     assert f"Shopper: 10 users, {APPLICATION}" in printed
     assert "closed loop" in printed
     assert "--record-count is ignored" in printed
+
+
+@pytest.mark.parametrize(
+    ("options", "users", "arrivals"),
+    [({}, None, "poisson"), ({"users": 7, "arrivals": "constant"}, 7, "constant")],
+)
+def test_plain_users_take_a_rate_and_are_told_so(resolve, capsys, options, users, arrivals):
+    scenario = resolve("locust.py", host=APPLICATION, rate_per_s=5.0, **options)
+    assert (scenario.rate_per_s, scenario.users, scenario.arrivals) == (5.0, users, arrivals)
+    printed = capsys.readouterr().err
+    assert "the rate counts tasks" in printed
+    assert "ignored" not in printed
+
+
+def test_own_workloads_have_random_arrivals_only_in_an_open_loop(resolve):
+    assert resolve("kv.py").arrivals == "poisson"
+    assert resolve("kv.py", users=2).arrivals == resolve().arrivals == "constant"
 
 
 def test_key_value_users_keep_the_key_value_options(resolve):
