@@ -87,8 +87,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
         cost_ms: the latency that this k adds to a request of a custom workload, if it is known.
         too_few_for: the statistics for which the trials had too few of these requests.
         shown_ms, added_ms, shown_cost_ms: as in a configuration.
-        unqueued_cost_ms: only if scheduled tasks overloaded this k: what it adds to the fastest of
-            these requests.
+        unqueued_cost_ms: what this k adds to the fastest of these requests, if they are of
+            scheduled tasks and their added mean is not valid.
     """
 
     ok: int
@@ -396,13 +396,14 @@ def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) 
         return operation
     base = [with_headline(row, name) for row in base]
     added = _added(rows, base)
+    is_distorted = "mean" in added and not added["mean"].is_valid
     return replace(
         operation,
         cost_ms=_difference(added, rows, base),
         added_ms=added,
         shown_cost_ms=added.get("mean"),
         too_few_for=tuple(name for name in STATISTICS if not has_enough_samples(rows, name)),
-        unqueued_cost_ms=_unqueued_cost_ms(rows, base, name) if added else None,
+        unqueued_cost_ms=_unqueued_cost_ms(rows, base, name) if is_distorted else None,
     )
 
 
@@ -413,8 +414,7 @@ def _unqueued_cost_ms(
     new_ms, old_ms = (
         [row.fastest_ms[name] for row in rows if name in row.fastest_ms] for rows in (trials, base)
     )
-    is_overloaded = any(row.status == "saturated" for row in trials)
-    return min(new_ms) - min(old_ms) if is_overloaded and new_ms and old_ms else None
+    return min(new_ms) - min(old_ms) if new_ms and old_ms else None
 
 
 def throughput_change(

@@ -361,10 +361,11 @@ def _find_overload(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if evidence.dropped:
         values = {"dropped": evidence.dropped, "due": tasks.total}
         return "saturated", Reason(Code.TASKS_DROPPED, values)
+    hanging = evidence.offered - evidence.completed  # another rule reports those
     for backlog in evidence.backlogs:
         # A task has one request open at a time, however many it sends.
         arrivals = min(backlog.requests, tasks.total)
-        growth = backlog.growth - arrivals * evidence.stalled / evidence.offered
+        growth = backlog.growth - hanging - arrivals * evidence.stalled / evidence.offered
         noise = max(TASK_GROWTH_SHARE * arrivals, BACKLOG_DEVIATIONS * backlog.deviation)
         brief = max(LEAST_BACKLOG, arrivals * BRIEF_BACKLOG_S / evidence.measured_s)
         if growth > noise and backlog.at_end > BACKLOG_RATIO * backlog.unloaded + brief:

@@ -33,6 +33,10 @@ LOCK_S = 0.1
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
+    def handle(self):
+        with self.server.slots:
+            super().handle()
+
     def answer(self):
         server, path = self.server, self.path.partition("?")[0]
         with server.guard:
@@ -66,6 +70,7 @@ class Server(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.guard, self.row = threading.Lock(), threading.Lock()
+        self.slots = threading.Semaphore(1_000)
         self.log, self.open, self.first_s, self.stall_s = [], 0, 0.0, (0.0, 0.0)
 
     @property
@@ -172,6 +177,16 @@ def test_users_log_in_once_keep_their_order_and_send_each_step_at_a_steady_rate(
     assert result.tasks.total == 40
     assert result.operations["GET /cart"].ok == pytest.approx(20, abs=3)
     assert result.operations["POST /pay"].ok == pytest.approx(20, abs=3)
+
+
+@pytest.mark.parametrize("base", ["HttpUser", "FastHttpUser"])
+def test_idle_users_do_not_use_up_the_connections_of_the_server(run, server, base):
+    """The server takes 90 connections at once. About 70 users are busy, so some are reserves."""
+    server.slots = threading.Semaphore(90)
+    source = WRITER.format(path="/slow").replace("HttpUser", base)
+    source += "    def on_start(self):\n        self.client.get('/read')"
+    result = run(source, 70, 3, users=200)
+    assert (result.operations["POST /slow"].ok, result.unfinished) == (210, 0)
 
 
 CLASSES = """

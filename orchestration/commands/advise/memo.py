@@ -106,6 +106,10 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
         yield f"{text}." if same_cost is option else f"{text}, as at k={same_cost.k}."
     else:
         yield UNKNOWN_COST
+        mean = facts_of(option, advice).latencies.get("mean")
+        if same_cost and same_cost.load and mean:
+            rate = load.load_in_words(same_cost, advice.workloads)
+            yield f"At {rate}, the mean latency was {latency_in_words(mean, option, advice)}."
     swept = same_cost.latency if same_cost else None
     if swept and (change := swept.throughput) and not load.is_paced(swept):
         percent = percent_change(change)[0]

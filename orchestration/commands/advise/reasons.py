@@ -114,8 +114,8 @@ class Reasons:
         load, text = cast("Load", measured.load), load_in_words(measured, self._advice.workloads)
         if load.kept_up == "machine" and rate_per_s >= load.rate:
             return (
-                f"not known, because this machine's CPUs were overloaded at {text}; measure the "
-                "application and its database on their own machines, with `--attach`"
+                f"not known, because this machine's CPUs were overloaded at {text}; stop other "
+                "programs, or run the application and its database on other machines"
             )
         if load.is_closed or rate_per_s != load.rate:
             did = "could not keep up with" if load.has_fallen_behind else "ran at"

@@ -186,7 +186,8 @@ def _main_table(summary: SaturationSummary) -> Table:
         Column(f"max {summary.rate_unit}", rates),
     ]
     if summary.counts_tasks:
-        achieved = [result.point.achieved_rate if result.point else None for result in results]
+        points = [None if result.found == "unknown" else result.point for result in results]
+        achieved = [point.achieved_rate if point else None for point in points]
         columns.append(
             Column("requests/s", [*map(saturate_results.rate_in_words, achieved)], rank=1)
         )

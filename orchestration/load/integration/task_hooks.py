@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import gevent
 from gevent.lock import Semaphore
-from locust import SequentialTaskSet, TaskSet, User
+from locust import FastHttpUser, HttpUser, SequentialTaskSet, TaskSet, User
 from locust.dispatch import UsersDispatcher
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
@@ -53,6 +53,14 @@ def _longest_sequence(holder: Any, within: frozenset[Any] = frozenset()) -> int:
     if issubclass(holder, SequentialTaskSet):
         return len(holder.tasks) + sum(inner)
     return max(inner, default=0)
+
+
+def _close_connections(user: User) -> None:
+    """The session stays valid, and connects again for its next request."""
+    if isinstance(user, HttpUser) and user.pool_manager is None:
+        user.client.close()
+    elif isinstance(user, FastHttpUser) and user.client_pool is None:
+        user.client.client.close()
 
 
 class EvenDispatcher(UsersDispatcher):
@@ -152,7 +160,11 @@ class ScheduledUsers:
         self._logins.release()
         self._head_starts.pop(gevent.getcurrent(), None)
         self._progress_s = time.monotonic()
-        return self.schedule.join(type(user).__name__, user.weight)
+        weights = sum(each.weight for each in user.environment.user_classes if not each.fixed_count)
+        pooled = self.schedule.join(type(user).__name__, user.weight / weights)
+        if pooled.reserve:
+            _close_connections(user)
+        return pooled
 
     def _wait(self, tasks: TaskSet) -> None:
         """The schedule replaces the pause after a task, but no other."""

@@ -6,11 +6,15 @@ user. If none is idle, it waits, and that wait counts toward the task's first re
 The pauses of `wait_time` are drawn, but not slept. They only decide the mix: a class or a user
 with shorter pauses gets more arrivals, as it would run more tasks in plain Locust. Response times
 have no part in that, or the requests that a quorum slows down would become rarer.
+
+Each user keeps its connection open, and some servers accept only 100. So a limited number of users
+take turns, and the others are a reserve for the times when all of those are busy.
 """
 
 from __future__ import annotations
 
 import heapq
+import math
 from collections import Counter, deque
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, Final
@@ -38,6 +42,7 @@ LONGEST_WAIT_NS: Final = round(CLIENT_TIMEOUT_S * NS_PER_S)
 NOMINAL_TASK_NS: Final = 10 * NS_PER_MS
 # The first tasks of a trial find the application without a backlog.
 FIRST_TASKS: Final = 10
+REGULAR_USERS: Final = 64
 
 
 class TaskTimes:
@@ -56,7 +61,7 @@ class Pool:
     def __init__(self, name: str, weight: float) -> None:
         self.name, self.weight = name, weight
         self.users = self.started = self.ended = self.due = self.queued = 0
-        self.idle: list[tuple[int, float, PooledUser]] = []
+        self.idle: list[tuple[int, int, float, PooledUser]] = []
         self.waiting: deque[tuple[int, int]] = deque()  # when each was due, and when it came up
         self.times: dict[Hashable, TaskTimes] = {}
         self.first_tasks_ns: list[int] = []
@@ -92,6 +97,7 @@ class PooledUser:
         clock_ns: how far the user would have come in plain Locust. The one that is furthest behind
             gets the next task.
         order: decides at random between users with equal clocks.
+        reserve: its number in the reserve, from 1; 0 for a regular user.
         task: what identifies the running task; None between tasks.
         wait_ns: how late the task started, until its first request has taken that over.
         lag_ns: the part of that wait which is the load generator's own.
@@ -108,14 +114,15 @@ class PooledUser:
         "pool",
         "requests",
         "requests_ns",
+        "reserve",
         "start_ns",
         "task",
         "wait_ns",
         "waiter",
     )
 
-    def __init__(self, pool: Pool, order: float) -> None:
-        self.pool, self.order = pool, order
+    def __init__(self, pool: Pool, order: float, reserve: int) -> None:
+        self.pool, self.order, self.reserve = pool, order, reserve
         self.waiter = Waiter()
         self.task: Hashable | None = None
         self.clock_ns = self.due_ns = self.start_ns = self.wait_ns = self.lag_ns = 0
@@ -147,7 +154,7 @@ class TaskSchedule:
     """The arrivals of one process. Users join it first, and `start` then begins the arrivals."""
 
     def __init__(self, plan: LoadPlan, share: Share) -> None:
-        self._plan = plan
+        self._plan, self._processes = plan, share.count
         self._offsets_ns = arrival_offsets_ns(plan, share)
         self._random = plan.random("users", share.index)
         self._pools: dict[str, Pool] = {}
@@ -158,10 +165,11 @@ class TaskSchedule:
         self.users: dict[Greenlet, PooledUser] = {}
 
     def join(self, class_name: str, weight: float) -> PooledUser:
-        """Add the calling greenlet as a user."""
+        """Add the calling greenlet as a user. The weights of all classes must add up to 1."""
         pool = self._pools.setdefault(class_name, Pool(class_name, weight))
         pool.users += 1
-        user = self.users[getcurrent()] = PooledUser(pool, self._random.random())
+        reserve = max(pool.users - math.ceil(REGULAR_USERS * weight / self._processes), 0)
+        user = self.users[getcurrent()] = PooledUser(pool, self._random.random(), reserve)
         return user
 
     def begin_task(self, user: PooledUser, task: Hashable) -> None:
@@ -173,7 +181,7 @@ class TaskSchedule:
             due_ns, noticed_ns = pool.waiting.popleft()
             start_ns = now_ns()
         else:
-            heapq.heappush(pool.idle, (user.clock_ns, user.order, user))
+            heapq.heappush(pool.idle, (user.reserve, user.clock_ns, user.order, user))
             due_ns = user.waiter.get()
             user.waiter.clear()
             start_ns = noticed_ns = now_ns()

@@ -140,3 +140,12 @@ def test_an_older_sweep_does_not_overrule_a_newer_overload(reports, advise, cust
     scheduled(reports, 260, custom=custom)
     overloaded(reports, 80)
     assert advise("--writes-per-s=60")[0] == ExitCode.UNKNOWN
+
+
+def test_an_overloaded_baseline_does_not_decide_which_request_slows_most(reports, advise):
+    """Beside a baseline with a queue, the request that is least affected adds the most."""
+    slow = simulated_custom.trial(5, 0)
+    scheduled(reports, 20, {0: BACKLOG | {"operations": slow["operations"]}})
+    _, text = advise("--writes-per-s=20", "--require=mean<10ms")
+    assert "ms for `POST /checkout`" in text
+    assert "Use synchronous" not in text
