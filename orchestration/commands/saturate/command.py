@@ -25,6 +25,7 @@ from orchestration.config.scenario import (
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.findings import wording
 from orchestration.findings.foreseen import foreseen
+from orchestration.findings.keeping_up import was_cpu_withheld
 from orchestration.findings.threshold_results import why_no_request
 from orchestration.findings.validity import check_slo, for_slo
 from orchestration.runner.benchmark import begin, resolve, run_benchmark
@@ -269,7 +270,11 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
         rate_per_s=rate_per_s,
         duration_s=duration_of(scenario, rate_per_s),
     )
-    row = measurement.measure(trial)
+    row = measurement.run(trial)
+    if was_cpu_withheld(row) and not is_rough(row) and check_slo(row, goal.threshold) != "met":
+        measurement.set_aside(trial, row)
+        row = measurement.run(replace(trial, attempt=measurement.repeats[trial] + 1))
+    measurement.keep(row)
     measurement.check_leader()
     answer = check_slo(row, goal.threshold)
     attempts.append(Attempt(step.rung, step.purpose, answer, is_rough(row)))

@@ -67,7 +67,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
         store_cpu_us, busy: as in a trial, but medians over trials.
         response_ms: the latency of all requests at this rate, if it is not a lower bound.
         shown_ms: as in a sweep's configuration.
-        is_machine_full: whether this machine lacked the CPU time for scheduled tasks.
+        is_machine_full: whether each trial of scheduled tasks that missed the SLO lacked CPU time.
     """
 
     rate: float
@@ -283,13 +283,16 @@ def _points(
         if configuration.k == trace.k
     }
     return {
-        rung: _point(by_rate[goal.search.rate_per_s(rung)], trace.counted, answer)
+        rung: _point(by_rate[goal.search.rate_per_s(rung)], trace.counted, answer, goal.threshold)
         for rung, answer in answers.items()
     }
 
 
-def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str | None) -> Point:
+def _point(
+    configuration: Configuration, rows: Sequence[TrialRow], answer: str | None, objective: Threshold
+) -> Point:
     trials = [row for row in rows if configuration.has(row)]
+    unmet = [row for row in trials if check_slo(row, objective) != "met"]
     # CPU contention invalidates no latency here: it may be the limit that the search looks for.
     valid = [replace(row, status="ok") if row.status == "machine-bound" else row for row in trials]
     values_ms = {
@@ -309,7 +312,7 @@ def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str |
         busy=_median(row.machine.busy for row in trials),
         response_ms=TrialLatency(**values_ms),
         shown_ms=configuration.shown_ms,
-        is_machine_full=any(map(is_machine_full, trials)),
+        is_machine_full=bool(unmet) and all(map(is_machine_full, unmet)),
     )
 
 

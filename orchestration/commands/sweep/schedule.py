@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep.quick import measure_quickly
 from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
+from orchestration.findings.keeping_up import was_cpu_withheld
 from orchestration.runner.burn_in import check_workload_runs
 from orchestration.runner.pilot import run_pilot
 from orchestration.runner.progress import announcement
@@ -102,6 +103,8 @@ def is_distorted(row: TrialRow) -> bool:
     if row.status == "invalid":
         # Without a single planned request, the load process left no result.
         return row.cause.code == Code.ENDED_EARLY or not row.offered
+    if row.status == "saturated":
+        return was_cpu_withheld(row)
     if row.cause.code in {Code.CONNECTION_LIMIT, Code.FEW_USERS}:
         return False  # a repeat would have no more of them
     # The database's own work during a stall, or the flood after it, can fill the cores.
