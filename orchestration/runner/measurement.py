@@ -213,12 +213,6 @@ class Measurement:
         """Change fields of the run's manifest."""
         self._run.record(**fields)
 
-    def measure(self, trial: PlannedTrial) -> TrialRow:
-        """Run one trial, write its row, and return it."""
-        row = self.run(trial)
-        self.keep(row)
-        return row
-
     def run(self, trial: PlannedTrial) -> TrialRow:
         """Run one trial and return its row, which the caller passes to `keep` or `set_aside`.
 
