@@ -77,7 +77,8 @@ def measure_scenes(scratch):
         scene(scratch)
         # The locustfile is recorded with its full path, which means nothing on another machine.
         manifest = latest / "manifest.json"
-        manifest.write_text(manifest.read_text("utf-8").replace(str(scratch), "."), "utf-8")
+        text = manifest.read_text("utf-8").replace(str(scratch), ".").replace(f"{ROOT}/", "")
+        manifest.write_text(text, "utf-8")
         keep(latest, EXAMPLE / name)
     shutil.copyfile(latest / REQUEST_LOG, EXAMPLE / "drill" / REQUEST_LOG)
     example_scenes.capture_live_page(scratch, LINKS)

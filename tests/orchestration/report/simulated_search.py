@@ -88,7 +88,10 @@ class Simulated:
         self._stores = stores
         self.rows: list[dict[str, Any]] = []
 
-    def measure(self, trial: PlannedTrial) -> TrialRow:
+    def keep(self, row: TrialRow) -> None:
+        """`run` has stored it."""
+
+    def run(self, trial: PlannedTrial) -> TrialRow:
         """The row of a trial."""
         assert trial.rate_per_s is not None
         changes = self._stores[trial.k](trial.rate_per_s, trial.block)

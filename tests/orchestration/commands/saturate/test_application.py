@@ -8,8 +8,11 @@ from statistics import fmean
 import msgspec
 import pytest
 
+from orchestration.cli.main import run as run_command
+from orchestration.commands.saturate import command as saturate_command
 from orchestration.commands.saturate.command import search
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
+from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.goal import make_goal
 from orchestration.config.scenario import PlannedTrial
@@ -22,6 +25,7 @@ from orchestration.runner.custom import with_digests
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
 from orchestration.runs.reasons import Code
+from orchestration.runs.records import read_run
 from tests.orchestration.commands.sweep.faked import SCENARIO, FakeCluster, new_run
 from tests.orchestration.stand_ins import group_of
 
@@ -162,6 +166,39 @@ def test_dropped_tasks_are_an_overload_even_with_many_errors(tmp_path, scenario)
 
     measured(tmp_path / "out", scenario, run_trial, schedule)
     assert (rows[0].status, rows[0].reason_code) == ("saturated", Code.TASKS_DROPPED)
+
+
+def test_a_latency_above_the_sweeps_load_is_met_only_by_the_search(tmp_path, scenario, capsys):
+    """The sweep ran at 2/s, where a write takes 110 ms. At 11/s it takes over 250 ms."""
+    scenario = replace(scenario, rate_per_s=2.0, duration_s=60.0, trials=5)
+    goal = make_goal(scenario, "mean<1s", precision=0.1, confirm=3, start_per_s=3.0)
+    run_trial = partial(hot_row, 0.75)
+
+    def at_its_rate(trial, *_):
+        return run_trial(replace(trial, rate_per_s=trial.rate_per_s or 2.0, duration_s=60.0))
+
+    measured(tmp_path / "out", scenario, at_its_rate, in_plan_order, planned_trials=5)
+    details = {"run_type": "saturate", "saturation": msgspec.to_builtins(goal)}
+    named = replace(scenario, name="saturate")
+    measured(tmp_path / "out", named, at_its_rate, partial(search, goal), **details)
+
+    def advise(rate, limit):
+        options = [f"--writes-per-s={rate}", f"--require=mean<{limit}ms"]
+        return run_command(["advise", "--out", str(tmp_path / "out"), *options])
+
+    assert [advise(2, 200), advise(11, 200), advise(20, 200)] == [0, 2, 99]
+    capsys.readouterr()
+    assert advise(3, 800) == 0
+    assert "in the search at your rate or above" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_miss_that_a_hypervisor_can_explain_is_repeated_once(tmp_path, scenario, monkeypatch):
+    monkeypatch.setattr(saturate_command, "was_cpu_withheld", lambda row: row.rate == 20)
+    goal = make_goal(scenario, "mean<500ms", precision=0.5, confirm=1)
+    folder = measured(tmp_path / "out", scenario, partial(hot_row, 0.75), partial(search, goal))
+    run = read_run(folder)
+    assert [row.rate for row in run.set_aside] == [20]
+    assert [row.attempt for row in run.rows if row.rate == 20] == [2]
 
 
 def test_an_application_is_searched_from_a_low_rate_and_the_largest_k(scenario):
