@@ -16,6 +16,7 @@ from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.goal import make_goal
 from orchestration.config.scenario import PlannedTrial
+from orchestration.engines.interface.status import Positions
 from orchestration.errors import UsageError
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
@@ -36,7 +37,7 @@ COMMIT_S, READ_S, WARMUP_S = 0.1, 0.002, 2.0
 
 @pytest.fixture
 def scenario(tmp_path, monkeypatch):
-    monkeypatch.setattr(measurement_module, "QUIET_S", 0)
+    monkeypatch.setattr(measurement_module, "positions_of", lambda _: None)  # it has no real log
     (path := tmp_path / "shop.py").touch()
     custom = with_digests(CustomWorkload(kind="locust", path=str(path)), None)
     changes = {"workload": "custom", "quorums": (1,), "warmup_s": WARMUP_S, "arrivals": "poisson"}
@@ -197,8 +198,28 @@ def test_a_miss_that_a_hypervisor_can_explain_is_repeated_once(tmp_path, scenari
     goal = make_goal(scenario, "mean<500ms", precision=0.5, confirm=1)
     folder = measured(tmp_path / "out", scenario, partial(hot_row, 0.75), partial(search, goal))
     run = read_run(folder)
-    assert [row.rate for row in run.set_aside] == [20]
-    assert [row.attempt for row in run.rows if row.rate == 20] == [2]
+    assert {(row.rate, row.attempt) for row in run.set_aside} == {(20, 1)}
+    assert [row.attempt for row in run.rows if row.rate == 20] == [2] * len(run.set_aside)
+
+
+def test_the_next_trial_waits_until_a_failing_application_stops_writing(
+    tmp_path, scenario, monkeypatch
+):
+    """The first two positions are read around the trial itself."""
+    positions = iter([0, 5, 6, 7, 8, 8, 99])
+    monkeypatch.setattr(measurement_module, "QUIET_S", 0)
+    monkeypatch.setattr(
+        measurement_module, "positions_of", lambda _: Positions(next(positions), ())
+    )
+
+    def run_trial(trial, *_):
+        result = hot_row(0.1, trial)
+        failing = replace(result.operations["read"], errors={"ReadTimeout": 50})
+        return replace(result, operations=result.operations | {"read": failing})
+
+    trial = PlannedTrial(0, 1, 1, "memory")
+    measured(tmp_path / "out", scenario, run_trial, lambda measurement: measurement.run(trial))
+    assert [*positions] == [99]
 
 
 def test_an_application_is_searched_from_a_low_rate_and_the_largest_k(scenario):
