@@ -197,7 +197,11 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | 
     responses in the window varies with the requests in flight at its ends, so at a planned rate of
     100/s, noise would decide "rate >= 100/s".
     """
-    rates = [row.achieved_rate for row in trials if row.achieved_rate is not None]
+    rates = [
+        row.achieved_rate / _requests_per_arrival(row)
+        for row in trials
+        if row.achieved_rate is not None
+    ]
     if (
         configuration.rate is not None
         and configuration.status in {"ok", "machine-bound"}
@@ -208,6 +212,12 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | 
         return None
     rate, mark = estimate(rates), _mark_of_count(configuration)
     return Figure(rate.value, None if mark else rate.interval, mark, origin=origin_of(trials))
+
+
+def _requests_per_arrival(row: TrialRow) -> float:
+    """The rate of scheduled tasks counts tasks, whether or not the application keeps up."""
+    sent = row.offered - row.dropped
+    return sent / max(row.tasks.total - row.dropped, 1) if row.tasks and sent else 1.0
 
 
 def _mark_of_count(configuration: Configuration) -> str:

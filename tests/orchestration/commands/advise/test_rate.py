@@ -8,6 +8,9 @@ import pytest
 
 from orchestration.cli.main import run as run_command
 from orchestration.errors import ExitCode
+from orchestration.findings.configurations import configurations_of
+from orchestration.findings.threshold_results import evaluate_all
+from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
 from tests.orchestration.report import simulated_custom
 
@@ -149,3 +152,11 @@ def test_an_overloaded_baseline_does_not_decide_which_request_slows_most(reports
     _, text = advise("--writes-per-s=20", "--require=mean<10ms")
     assert "ms for `POST /checkout`" in text
     assert "Use synchronous" not in text
+
+
+def test_a_threshold_on_the_rate_counts_tasks_in_an_overload_too(reports):
+    """30 requests/s are 15 tasks/s."""
+    name = scheduled(reports, 20, {1: BACKLOG | {"achieved_rate": 30.0}})
+    rows = read_run(reports.root / name).rows
+    (result,) = evaluate_all(["rate>=18/s at k=1"], configurations_of(rows, "fsync"), rows, [1])
+    assert result.status == "breached"
