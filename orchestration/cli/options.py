@@ -124,13 +124,15 @@ duration = Option(
     "duration_s",
     type=Parsed("TIME", limits.DURATION.parse),
     help="Measured time per trial, such as 30s or 1m30s. "
-    f"Default: {exact(request.DEFAULT_DURATION_S)}s, or more if a pilot chooses a low rate.",
+    f"Default: {exact(request.DEFAULT_DURATION_S)}s, or more if a pilot chooses a low rate. "
+    f"An ordinary locustfile gets {exact(request.LOCUST_DURATION_S)}s.",
 )
 warmup = Option(
     "--warmup",
     "warmup_s",
     type=Parsed("TIME", limits.WARMUP.parse),
-    help="Unmeasured time at the start of each trial. Default: 1s.",
+    help="Unmeasured time at the start of each trial. Default: 1s, or "
+    f"{exact(request.LOCUST_WARMUP_S)}s for an ordinary locustfile.",
 )
 seed = Option(
     "--seed",

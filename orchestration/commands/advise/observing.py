@@ -57,9 +57,8 @@ def of_sweep(run: str, configuration: Configuration, request: str) -> Iterator[O
 def of_search(run: str, result: QuorumResult) -> Iterator[Observation]:
     if result.found == "unknown":
         return
-    most = None
-    if result.next_rate and result.found != "at-least" and not result.limited_by:
-        most = math.nextafter(result.next_rate, 0.0)  # the next rate itself missed the SLO
+    # That rate itself missed the SLO.
+    most = math.nextafter(result.missed_rate, 0.0) if result.missed_rate else None
     least = (result.safe_rate if result.breach else result.rate) or 0.0
     yield Observation(
         run=run, source=Source.BENCHMARK, k=result.k, quantity=RATE, least=least, most=most

@@ -174,6 +174,9 @@ def _describe_rate(sustained: Sustained, evidence: Evidence) -> str:
         missed = rate_in_words(sustained.next_rate)
         return f"the SLO {sustained.objective} was missed even at {missed}/s"
     why = "the machine was the limit" if sustained.limited_by == "machine" else sustained.why
+    if sustained.limited_by and math.isfinite(evidence.interval.most):
+        missed = rate_in_words(evidence.interval.most)
+        why = f"the SLO was missed at {missed}/s with CPU time to spare"
     rate = evidence_in_words(RATE, evidence)
     return f"the maximum throughput with {sustained.objective} is {rate}; {why}"
 

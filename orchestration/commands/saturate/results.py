@@ -135,6 +135,21 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
         return next((point for point in self.points if point.rate == self.next_rate), None)
 
     @property
+    def missed_rate(self) -> float | None:
+        """The lowest rate at which the cluster or the application itself missed the SLO."""
+        above = self.next_point
+        if above is not None and above.is_machine_full:
+            missed = (
+                point.rate
+                for point in self.points
+                if point.rate > above.rate
+                and point.answer == "missed"
+                and not point.is_machine_full
+            )
+            return min(missed, default=None)
+        return None if self.found == "at-least" or self.limited_by else self.next_rate
+
+    @property
     def limited_by(self) -> Literal["", "machine", "generator"]:
         """What limited the rate other than the store. The rate is then a lower bound."""
         above = self.next_point

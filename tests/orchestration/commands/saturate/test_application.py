@@ -9,7 +9,9 @@ import msgspec
 import pytest
 
 from orchestration.cli.main import run as run_command
+from orchestration.commands.advise.observing import of_search
 from orchestration.commands.saturate import command as saturate_command
+from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.command import search
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.commands.sweep.schedule import in_plan_order
@@ -200,6 +202,20 @@ def test_a_miss_that_a_hypervisor_can_explain_is_repeated_once(tmp_path, scenari
     run = read_run(folder)
     assert {(row.rate, row.attempt) for row in run.set_aside} == {(20, 1)}
     assert [row.attempt for row in run.rows if row.rate == 20] == [2] * len(run.set_aside)
+
+
+def test_a_miss_with_cpu_time_to_spare_bounds_a_limit_that_the_machine_hides(
+    tmp_path, scenario, monkeypatch
+):
+    monkeypatch.setattr(saturate_results, "is_machine_full", lambda row: row.rate < 20)
+    goal = make_goal(scenario, "mean<500ms", precision=0.5, confirm=1)
+    details = {"run_type": "saturate", "saturation": msgspec.to_builtins(goal)}
+    run_trial = partial(hot_row, 0.9)
+    folder = measured(tmp_path / "out", scenario, run_trial, partial(search, goal), **details)
+    (result,) = SATURATE.summarise(SATURATE.read(folder)).results
+    (observation,) = of_search("", result)
+    assert result.limited_by == "machine"
+    assert observation.most == pytest.approx(20)
 
 
 def test_the_next_trial_waits_until_a_failing_application_stops_writing(
