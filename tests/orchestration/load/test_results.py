@@ -25,6 +25,7 @@ from orchestration.load.contract.results import (
     write_process,
 )
 from orchestration.load.contract.silences import Silence
+from orchestration.load.contract.tasks import Tasks
 
 latencies_ns = st.lists(st.integers(min_value=0, max_value=3_600_000_000_000), max_size=60)
 
@@ -144,6 +145,8 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         queued=3,
         connections=4,
         fastest_ms={"write": 2.0},
+        backlogs={"write": (1, 2)},
+        tasks=Tasks(users=3, due={"A": 4}, queued=1, busy_share=0.5, pause_s=0.1),
     )
     second = TrialResult(
         operations={},
@@ -166,6 +169,8 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         connections=40,
         fastest_ms={"write": 5.0},
         silences={"write": Silence(9.0, 8.0)},
+        backlogs={"write": (10, 20)},
+        tasks=Tasks(users=30, due={"A": 40, "B": 5}, queued=10, busy_share=0.25, pause_s=0.2),
     )
     paths = [
         write_process(tmp_path, index, part.to_json()) for index, part in enumerate([first, second])
@@ -176,7 +181,8 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
     merged = read_trial(tmp_path, 2)
     sent = ((0, 4, 2), (1, 9, 2), (6, 10, 2))
     counts, late = [606, 505, 707, 808, 909], [10.0, 12, 13.0, False]
-    queues = [33, 44, {"write": 2.0}, {"write": Silence(9.0, 8.0)}]
+    queues = [33, 44, {"write": 2.0}, {"write": Silence(9.0, 8.0)}, {"write": (11, 22)}]
+    queues.append(Tasks(users=33, due={"A": 44, "B": 5}, queued=11, busy_share=0.5, pause_s=0.2))
     assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent, 2.0, *queues]
 
 
