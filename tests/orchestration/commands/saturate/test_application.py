@@ -21,6 +21,7 @@ from orchestration.config.scenario import PlannedTrial
 from orchestration.engines.interface.status import Positions
 from orchestration.errors import UsageError
 from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.tasks import Tasks
 from orchestration.runner import measurement as measurement_module
@@ -249,3 +250,10 @@ def test_an_application_is_searched_from_a_low_rate_and_the_largest_k(scenario):
 def test_a_request_limit_is_refused_for_tasks(scenario):
     with pytest.raises(UsageError, match="counts tasks"):
         replace(scenario, total_requests=100)
+
+
+def test_plain_users_follow_only_a_rate_that_has_an_end():
+    """The live page has no end, and sets the number of users instead."""
+    assert LoadPlan(rate_per_s=5, duration_s=1).schedules_tasks
+    assert not LoadPlan(rate_per_s=5).schedules_tasks
+    assert not LoadPlan(rate_per_s=0, duration_s=1).schedules_tasks

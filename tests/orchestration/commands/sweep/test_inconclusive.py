@@ -108,7 +108,7 @@ def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
     assert find_runs(tmp_path)[0].doubt == summary.doubt
     advice = advise([run], [losses(10)], Conditions(**KNOWN))
     assert bool(main_cost(advice.options[1], advice).mark) is is_noisy
-    assert (" ms" in next(memo.results(advice)).value) is not is_noisy
+    assert next(memo.results(advice)).value.startswith(memo.UNKNOWN_COST) is is_noisy
     assert ("noisy" in engines.sentence(engines.compare_engines([run]))) is is_noisy
     assert compare(run, run).configurations[1].figures["p50"].is_noisy is is_noisy
 
