@@ -131,6 +131,7 @@ def test_http_user_on_two_processes(tool, tmp_path, make_cluster, plan):
     assert_stalls(out, plan, printed, silent_trials)
 
 
+@pytest.mark.alone  # on a busy machine, the sweep and the witness can disagree on a brief silence
 @with_and_without_stalls(Plan(2, 3.75, {}), Plan(3, 2.5, {0: Stall(0.9, 1.3), 2: Stall(2.2, 2.5)}))
 def test_pgbench(tool, tmp_path, require_server, plan):
     require_server("postgres")
