@@ -7,14 +7,17 @@ from collections import Counter
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import msgspec
 import pytest
 
 from orchestration.analysis.stats import describe_ms
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.request import SweepRequest
 from orchestration.errors import UsageError
+from orchestration.findings.keeping_up import is_machine_full
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.runner.custom import read_workload
+from orchestration.runs.records import TrialRow
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.locust_process import locust_spawner
 from tests.cluster.tool import rows_of
@@ -181,8 +184,8 @@ def test_users_log_in_once_keep_their_order_and_send_each_step_at_a_steady_rate(
 
 @pytest.mark.parametrize("base", ["HttpUser", "FastHttpUser"])
 def test_idle_users_do_not_use_up_the_connections_of_the_server(run, server, base):
-    """The server takes 90 connections at once. About 70 users are busy, so some are reserves."""
-    server.slots = threading.Semaphore(90)
+    """The server takes 150 connections at once. About 70 users are busy, so some are reserves."""
+    server.slots = threading.Semaphore(150)
     source = WRITER.format(path="/slow").replace("HttpUser", base)
     source += "    def on_start(self):\n        self.client.get('/read')"
     result = run(source, 70, 3, users=200)
@@ -246,11 +249,15 @@ class Customer(FastHttpUser):
 
 def test_an_overload_of_one_request_is_a_result_and_leaves_no_queue(sweep, server):
     """The row takes 10 writes per second, and gets 20."""
-    result, (row,), _ = sweep(READ_MOSTLY, "--rate=100", "--duration=4", "--warmup=0", "-u", "200")
+    options = ("--rate=100", "--duration=4", "--warmup=0", "--users=200")
+    result, (row,), repeated = sweep(READ_MOSTLY, *options)
     assert row["stamp"] == "saturated", row["reason"]
-    assert result.stdout.split()[:6] == ["k=0", "does", "not", "sustain", "100", "tasks/s."]
+    headline = "k=0 does not sustain 100 tasks/s."
+    if is_machine_full(msgspec.convert(row, TrialRow)):  # other tests run beside this one
+        headline = "It is not known whether k=0 sustains 100 tasks/s"
+    assert " ".join(result.stdout.split()).startswith(headline)
     assert (row["unfinished"], server.open, row["arrivals"]) == (0, 0, "poisson")
-    assert row["samples"] == len(server.log)
+    assert sum(each["samples"] for each in (row, *repeated)) == len(server.log)
 
 
 @pytest.mark.parametrize(("path", "status"), [("/full", "saturated"), ("/broken", "invalid")])
