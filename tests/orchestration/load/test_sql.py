@@ -360,7 +360,7 @@ def test_a_sweep_of_the_example_has_a_result_per_transaction(require_server, tmp
     require_server("postgres")
     command = [sys.executable, "-m", "orchestration", "sweep", "--engine=postgres", "-f", CHECKOUT]
     command += ["--init", CHECKOUT.with_suffix(".sql"), "--followers=1", "-k1", "--trials=1"]
-    command += ["--warmup=0", "--duration=1", "--rate=20", "--out", tmp_path]
+    command += ["--warmup=0", "--duration=1", "--rate=20", "--arrivals=constant", "--out", tmp_path]
 
     sweep = subprocess.run(command, capture_output=True, text=True, check=False)
 
