@@ -1,5 +1,8 @@
 """Unmodified locustfiles at a fixed rate, in real Locust, against a server with its own log."""
 
+import re
+import shlex
+import signal
 import textwrap
 import threading
 import time
@@ -11,16 +14,17 @@ import msgspec
 import pytest
 
 from orchestration.analysis.stats import describe_ms
+from orchestration.commands.sweep.next_command import suggest_search
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.request import SweepRequest
 from orchestration.errors import UsageError
 from orchestration.findings.keeping_up import is_machine_full
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.runner.custom import read_workload
-from orchestration.runs.records import TrialRow
+from orchestration.runs.records import TrialRow, read_run
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.locust_process import locust_spawner
-from tests.cluster.tool import rows_of
+from tests.cluster.tool import rows_of, run_folder, wait_rows
 
 IMPORTS = "import itertools, time, uuid\nfrom locust import *\n"
 WRITER = """
@@ -321,3 +325,59 @@ def test_a_file_that_cannot_be_scheduled_is_refused_only_with_a_rate(write, line
     assert read_workload(SweepRequest.from_options(options))[0].kind == "locust"
     with pytest.raises(UsageError, match=reason):
         read_workload(SweepRequest.from_options(options | {"rate_per_s": 5.0}))
+
+
+def test_the_suggested_search_runs_with_the_workload_of_the_sweep(sweep, tool):
+    options = ("--strict", "--threshold=p50<1s", "--rate=20", "-t1", "--warmup=0")
+    sweep(WRITER.format(path="/write"), *options)
+    out = tool.home / "out"
+    _, *command = shlex.split(suggest_search(read_run(run_folder(out))).command)
+    with tool.started(*command, "--duration=1", "--out", tool.home / "search"):
+        first, *_ = wait_rows(tool.home / "search", 1)
+    assert first["operations"]["POST /write"]["ok"]
+
+
+def test_an_interrupted_sweep_resumes_with_its_schedule(tool, server, write):
+    path = write(f"{WRITER.format(path='/write')}\n# QUORUMETER_DATABASE_URL")
+    out = tool.home / "out"
+    command = ("sweep", "-f", path, "-H", server.url, "--followers=1", "--trials=1", "--out", out)
+    with tool.started(*command, "--rate=20", "-t2", "--warmup=0", "--arrivals=constant") as first:
+        wait_rows(out, 1, timeout_s=120)
+        first.send_signal(signal.SIGINT)
+        first.communicate(timeout=60)
+    assert len(rows_of(out)) == 1
+    tool.run("sweep", "--resume", run_folder(out))
+    due = {row["k"]: (row["arrivals"], row["tasks"]["due"]) for row in rows_of(out)}
+    assert due == dict.fromkeys((0, 1), ("constant", {"Writer": 40}))
+
+
+def test_the_report_warns_if_slow_responses_would_change_the_mix_in_plain_locust(sweep):
+    source = """
+class Reader(HttpUser):
+    @task
+    def read(self):
+        self.client.get("/read")
+class Exporter(HttpUser):
+    @task
+    def export(self):
+        self.client.get("/slow")
+"""
+    result, _, _ = sweep(source, "--rate=30", "-t3", "--warmup=1", "--users=100")
+    assert re.search(r"Exporter ran \d+% of the tasks\. In plain", " ".join(result.stdout.split()))
+
+
+def test_ten_users_log_in_at_once_and_a_login_that_never_ends_is_an_error(run, server):
+    source = """
+    from orchestration.load.integration import task_hooks
+    task_hooks.LOGIN_SILENCE_S = 3
+    class Stuck(HttpUser):
+        def on_start(self):
+            self.client.post("/login")
+            time.sleep(600)
+        @task
+        def write(self):
+            self.client.post("/write")
+    """
+    with pytest.raises(LoadgenError, match="20 of 20 users have not reached their first task"):
+        run(source, 20, 1)
+    assert server.counts == {"/login": 10}
