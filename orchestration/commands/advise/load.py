@@ -155,4 +155,6 @@ def overload_in_words(advice: Advice, engine: str) -> str:
     if not is_due_to_quorum(advice, engine):
         return f"{text}, and neither does k=0."
     request = advice.requests.get(engine)
-    return f"{text}. {code(shortened(request))} slows most." if request else f"{text}."
+    if not request:
+        return f"{text}."
+    return f"{text}. Apart from queueing, {code(shortened(request))} slows most."

@@ -154,7 +154,7 @@ def _overload(run: Run, configurations: Sequence[Configuration]) -> tuple[str, s
     names = names_by_cost(behind[:1], behind[0])
     slowest = next((name for name in names if _has_cost(name, behind[0])), None)
     if slowest and len(names) > 1 and sustaining:
-        clauses.append(f"{code(shortened(slowest, 80))} slows most")
+        clauses.append(f"{code(shortened(slowest, 80))} slows most, apart from queueing")
     return title, ", and ".join(clauses)
 
 

@@ -97,7 +97,8 @@ def test_an_overload_comes_first_and_no_quieter_sweep_hides_it(reports, advise, 
     exit_code, text = advise(*options)
     assert exit_code == ExitCode.BREACHED
     assert text.startswith(
-        "Synchronous replication (k=1-2) does not sustain 20 tasks/s. `POST /checkout` slows most."
+        "Synchronous replication (k=1-2) does not sustain 20 tasks/s. "
+        "Apart from queueing, `POST /checkout` slows most."
     )
     assert "or a nearer standby" in text
 
