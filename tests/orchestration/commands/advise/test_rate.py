@@ -161,3 +161,10 @@ def test_a_threshold_on_the_rate_counts_tasks_in_an_overload_too(reports):
     rows = read_run(reports.root / name).rows
     (result,) = evaluate_all(["rate>=18/s at k=1"], configurations_of(rows, "fsync"), rows, [1])
     assert result.status == "breached"
+
+
+def test_the_report_of_an_overloaded_sweep_names_the_same_request_as_the_memo(reports, capsys):
+    run_command(["report", str(reports.root / overloaded(reports, 20))])
+    text = " ".join(capsys.readouterr().out.split())
+    assert text.startswith("k=1-2 do not sustain 20 tasks/s. k=0 sustains that rate")
+    assert "`POST /checkout` slows most, apart from queueing." in text
