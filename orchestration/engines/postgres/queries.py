@@ -124,6 +124,10 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
                 lambda: all(map(self.has_table, self.follower_urls)),
                 "a standby has not applied the test table",
             )
+            # A session that starts while its standby replays CREATE SCHEMA can keep a search path
+            # without that schema, and would then never find a table by its unqualified name.
+            for url in self.follower_urls:
+                self._forget(url)
 
     def written(self) -> Written | None:
         """Rows written, if the server counts them. It may do so up to a second later."""
