@@ -293,21 +293,25 @@ def draw_requests(
     names = [name for name in names_by_cost([main], main) if main.operations[name].shown_cost_ms]
     if len(names) * len(others) > MOST_BARS:
         names, others = names[:MOST_BARS], [main]
+    bars = [
+        (row, index, name, other.k, cost)
+        for (row, name), (index, other) in product(enumerate(names), enumerate(others))
+        if name in other.operations and (cost := other.operations[name].shown_cost_ms)
+    ]
+    has_intervals = any(cost.ci95 for *_, cost in bars)
     with report_charts.style():
-        subtitle = "Black lines are 95% confidence intervals." if main.trials > 1 else ""
+        subtitle = "Black lines are 95% confidence intervals." if has_intervals else ""
         figure = _main_figure(run, summary, subtitle)
         axes = figure.subplots(gridspec_kw={"left": 0.3, "right": 0.95, "top": 0.84, "bottom": 0.2})
         height = 0.8 / len(others)
-        for (row, name), (index, other) in product(enumerate(names), enumerate(others)):
-            if name not in other.operations or not (cost := other.operations[name].shown_cost_ms):
-                continue
+        for row, index, name, k, cost in bars:
             y = row - 0.4 + (index + 0.5) * height
-            colour = report_charts.quorum_colour(other.k, run.manifest.followers)
+            colour = report_charts.quorum_colour(k, run.manifest.followers)
             pale = report_charts.faded(colour, 0.65)  # a dark bar would hide its interval
             axes.barh(y, cost.value, 0.8 * height, color=pale, ec=colour, fill=not cost.mark)
             ends = cost.ci95 or (cost.value, cost.value)
             axes.plot(ends, [y, y], color=INK, lw=1.5, marker="|" if cost.ci95 else "")
-            text = f"{text_of(cost, decimals_of(configurations, name), sign=True)} (k={other.k})"
+            text = f"{text_of(cost, decimals_of(configurations, name), sign=True)} (k={k})"
             axes.annotate(text, (max(*ends, 0), y), (5, -4), textcoords="offset points", size=11)
         axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])
         axes.invert_yaxis()

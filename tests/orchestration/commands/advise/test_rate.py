@@ -168,3 +168,12 @@ def test_the_report_of_an_overloaded_sweep_names_the_same_request_as_the_memo(re
     text = " ".join(capsys.readouterr().out.split())
     assert text.startswith("k=1-2 do not sustain 20 tasks/s. k=0 sustains that rate")
     assert "`POST /checkout` slows most, apart from queueing." in text
+
+
+@pytest.mark.parametrize(("sweep", "has_intervals"), [(scheduled, True), (overloaded, False)])
+def test_a_chart_explains_confidence_intervals_only_if_it_has_any(reports, sweep, has_intervals):
+    folder = reports.root / sweep(reports, 20)
+    run_command(["report", str(folder)])
+    page = (folder / "report.html").read_text("utf-8")
+    assert "mean latency added to k=0" in page
+    assert ("Black lines are 95% confidence intervals." in page) == has_intervals
