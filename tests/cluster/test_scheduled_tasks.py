@@ -35,6 +35,7 @@ class Writer(HttpUser):
         self.client.post("{path}")
 """
 LOCK_S = 0.1
+LONGEST_BATCH_S = 3.5
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -49,6 +50,8 @@ class Handler(BaseHTTPRequestHandler):
         with server.guard:
             server.first_s = server.first_s or time.monotonic()
             server.log.append((path, self.headers["Session"]))
+            if not server.open:
+                server.busy_since_s = time.monotonic()
             server.open += 1
         since_s, until_s = (server.first_s + offset_s for offset_s in server.stall_s)
         if since_s <= time.monotonic() < until_s:
@@ -56,6 +59,8 @@ class Handler(BaseHTTPRequestHandler):
         if path == "/hot":
             with server.row:
                 time.sleep(LOCK_S)
+        if path == "/batched":
+            time.sleep(min(0.5 + (time.monotonic() - server.busy_since_s) / 2, LONGEST_BATCH_S))
         time.sleep({"/slow": 1.0, "/login": 0.1}.get(path, 0))
         with server.guard:
             server.open -= 1
@@ -262,6 +267,18 @@ def test_an_overload_of_one_request_is_a_result_and_leaves_no_queue(sweep, serve
     assert " ".join(result.stdout.split()).startswith(headline)
     assert (row["unfinished"], server.open, row["arrivals"]) == (0, 0, "poisson")
     assert sum(each["samples"] for each in (row, *repeated)) == len(server.log)
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize(("warmup_s", "is_overload"), [(2, True), (10, False)])
+def test_a_longer_warm_up_tells_a_queue_that_levels_off_from_an_overload(
+    sweep, warmup_s, is_overload
+):
+    """The latency grows for 6 s, so the number of open requests grows for 9.5 s."""
+    options = ("--rate=20", "-t7", f"--warmup={warmup_s}", "--users=400", "--arrivals=constant")
+    _, (row,), _ = sweep(WRITER.format(path="/batched"), *options)
+    assert row["samples"] == 140
+    assert (row["stamp"] == "saturated") == is_overload, row["reason"]
 
 
 @pytest.mark.parametrize(("path", "status"), [("/full", "saturated"), ("/broken", "invalid")])
