@@ -10,9 +10,13 @@ import stat
 import subprocess
 import time
 from contextlib import redirect_stderr, redirect_stdout
+from functools import partial
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import psutil
+import psycopg
+import pymysql
 import pytest
 
 from orchestration.cli.main import run
@@ -417,3 +421,37 @@ def test_up_continues_with_the_ports_leader_and_quorum_of_a_data_folder(tool, tm
     fewer = execute(tool, (*up, "--followers", "0"), {})
     assert fewer.returncode == 64
     assert "Pass --followers 1" in fewer.stderr
+
+
+@pytest.mark.parametrize(
+    ("engine", "statements"),
+    [
+        ("postgres", ["ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()"]),
+        ("mariadb", ["SET GLOBAL rpl_semi_sync_master_enabled = OFF"]),
+        ("mysql", ["SET GLOBAL rpl_semi_sync_source_enabled = OFF"]),
+    ],
+)
+@pytest.mark.parametrize("is_borrowed", [False, True])
+def test_a_k_that_was_set_on_the_server_is_shown_and_restored(
+    tool, state, require_server, engine, statements, is_borrowed
+):
+    require_server(engine)
+    url = succeed(tool, "up", "--engine", engine, "--followers=1", "--k=1", "--json")["leader_url"]
+    password, address = state.password_path.read_text().strip(), urlsplit(url)
+    login = {"host": address.hostname, "port": address.port, "user": address.username}
+    connect = partial(psycopg.connect, url) if engine == "postgres" else pymysql.connect
+    with connect(**login, password=password, autocommit=True) as connection:
+        for statement in statements:
+            connection.cursor().execute(statement)
+
+    def k_on_server():
+        """With another state folder, the supervisor is not asked."""
+        existing = ("--attach", url, "--password-file", state.password_path, "--json")
+        elsewhere = {"QUORUMETER_STATE_DIR": str(tool.home / "elsewhere")}
+        return succeed(tool, "status", *existing, **elsewhere)["write_quorum"]
+
+    wait_until(lambda: k_on_server() == 0, "the server has k=0", 60)
+    if is_borrowed:
+        with lookup.current().borrow(ClusterContext()) as cluster:
+            cluster.set_quorum(1)
+    assert (succeed(tool, "status", "--json")["write_quorum"], k_on_server()) == (0, 0)

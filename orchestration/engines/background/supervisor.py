@@ -30,6 +30,7 @@ from orchestration.engines.background.messages import (
     Success,
     read_record,
 )
+from orchestration.engines.base.local import LocalCluster
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.base.startup import new_cluster, running_cluster
 from orchestration.engines.base.state import StateFile
@@ -170,6 +171,9 @@ class Supervisor:
                 f"The background cluster will be restored once {name} is no longer frozen. Run "
                 f"`quorumeter node thaw {name}`."
             )
+        reads_quorum = call.method in {"start", "status"} and self._lease is None
+        if reads_quorum and isinstance(self._cluster, LocalCluster):
+            self._cluster.adopt_quorum()
         if call.method == "start":
             self._lend(connection)
             return None

@@ -331,6 +331,16 @@ class LocalCluster(BaseCluster):
     def quorum(self) -> Quorum:
         return Quorum(self._k, self.spec.followers)
 
+    def adopt_quorum(self) -> None:
+        """Take over a k that a user has set on the leader. If that is down, the last k remains."""
+        with suppress(ClusterError):
+            self.refuse_if_frozen(self.leader_url)
+            self._k = min(self._quorum_on_leader(), self.spec.followers)
+
+    def _quorum_on_leader(self) -> int:
+        """An engine whose leader has the setting reads it there."""
+        return self._k
+
     def info(self) -> ClusterInfo:
         has_delays = self._links is not None
         return ClusterInfo(

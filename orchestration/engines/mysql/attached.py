@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 import secrets
 from abc import abstractmethod
@@ -261,8 +260,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         return Quorum(k, replicas, is_fixed=self.is_quorum_fixed())
 
     def configured_quorum(self) -> int:
-        # The product of a count and a switch, or the switch alone.
-        return math.prod(self._settings_now().values())
+        return self._quorum_on_leader()
 
     def fallback(self) -> str:
         k = self.configured_quorum()
@@ -398,10 +396,6 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def _last_logged(self) -> str | None:
         """Return the GTID of this session's last transaction; None if none is reported."""
         return None
-
-    def _settings_now(self) -> dict[str, int]:
-        names = self._settings_for(1)
-        return {name: int(self._ask(self.leader_url, f"SELECT @@{name}")[0][0]) for name in names}
 
     def _is_denied(self, statement: str) -> bool:
         """Whether the user lacks the privilege; other failures do not count."""

@@ -6,6 +6,7 @@ error: only a status variable counts the unacknowledged commits.
 
 from __future__ import annotations
 
+import math
 import re
 from abc import abstractmethod
 from contextlib import suppress
@@ -129,6 +130,14 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
     @abstractmethod
     def _replication(self, url: str) -> dict[str, Any]:
         """Return a server's replication status, with MariaDB's column names; empty for none."""
+
+    def _settings_now(self) -> dict[str, int]:
+        names = self._settings_for(1)
+        return {name: int(self._ask(self.leader_url, f"SELECT @@{name}")[0][0]) for name in names}
+
+    def _quorum_on_leader(self) -> int:
+        # The product of a count and a switch, or the switch alone.
+        return math.prod(self._settings_now().values())
 
     def _show(self, url: str, *spellings: str) -> dict[str, Any]:
         """The first row of `_show_all`."""

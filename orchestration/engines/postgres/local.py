@@ -19,6 +19,7 @@ from orchestration.engines.base.scripts import run_client
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.queries import SETTING, PostgresServers
+from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.network import HOST
@@ -134,6 +135,9 @@ class PostgresCluster(PostgresServers, LocalCluster):
     def set_quorum(self, k: int) -> None:
         with self._changing_quorum(k):
             self.apply_quorum(runbook.parameters(self.policy(k))[SETTING])
+
+    def _quorum_on_leader(self) -> int:
+        return quorum_of(self._ask(self.leader_url, f"SHOW {SETTING}")[0][0])
 
     def run_script(self, path: Path) -> None:
         run_psql(self.program, self.leader_url, self.secret, path)
