@@ -129,8 +129,9 @@ def rehearse(
     the command searches the database for that value after the fault.
 
     The command exits with code 1 if writes were lost or duplicated, unless a requirement permits
-    that. It exits with 99 if the application does not recover or another requirement is not met,
-    and with 2 if a fault is inconclusive.
+    that, or if they were acknowledged after their commits were canceled. It exits with 99 if the
+    application does not recover or another requirement is not met, and with 2 if a fault is
+    inconclusive.
     """
     from orchestration.runner.output import OutputOptions
 
@@ -187,7 +188,7 @@ def _plan(
         app=chosen["app"],
         workload=with_digests(workload, custom.init_file),
         k=k,
-        faults=faults,
+        faults=rehearsal.choose_faults(spec, chosen["faults"]),
         users=users,
         spawn_rate=chosen["spawn_rate"],
         rate_per_s=chosen["rate_per_s"],

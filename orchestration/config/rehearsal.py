@@ -11,17 +11,20 @@ from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import count, series
 
-Fault = Literal["crash", "read-only", "dead-host", "one-standby", "no-quorum"]
+Fault = Literal["crash", "read-only", "dead-host", "switchover", "one-standby", "no-quorum"]
 MEANINGS: Final[Mapping[Fault, str]] = {
     "crash": "The primary is killed, which closes its connections, and a standby is promoted.",
     "read-only": "Like crash, but the address first leads to a read-only standby, as with stale "
     "DNS. Those connections stay open.",
     "dead-host": "Like crash, but the primary's host goes silent, so that no connection is closed. "
     "Requires Linux.",
+    "switchover": "The primary becomes read-only and keeps its connections, and a standby is "
+    "promoted. Only on MySQL and MariaDB.",
     "one-standby": "The first standby is frozen.",
     "no-quorum": "So many standbys are frozen that fewer than k remain.",
 }
-FAILOVERS: Final[tuple[Fault, ...]] = ("crash", "read-only", "dead-host")
+CRASHES: Final[tuple[Fault, ...]] = ("crash", "read-only", "dead-host")
+FAILOVERS: Final[tuple[Fault, ...]] = (*CRASHES, "switchover")
 # The quantities of --require that only a rehearsal measures.
 WRITE_QUANTITIES: Final = ("app_lost", "app_duplicates")
 # An agent such as Patroni would make its own decisions during a fault.
@@ -59,6 +62,19 @@ def choose_cluster(request: ClusterRequest, k: int, faults: Collection[Fault]) -
             "of them is promoted. Raise --followers, or pass --faults one-standby,no-quorum."
         )
     return spec
+
+
+def choose_faults(spec: ClusterSpec, wanted: tuple[Fault, ...] | None) -> tuple[Fault, ...]:
+    """The default is all faults that the engine has."""
+    engine = find(spec.engine)
+    if engine.has_online_demotion:
+        return wanted or (*MEANINGS,)
+    if wanted and "switchover" in wanted:
+        raise UsageError(
+            f"{engine.display_name} has no fault switchover, because a {engine.leader_noun} closes "
+            "its connections when it is demoted. Use the fault read-only instead."
+        )
+    return wanted or tuple(fault for fault in MEANINGS if fault != "switchover")
 
 
 def cluster_for(fault: Fault, spec: ClusterSpec) -> ClusterSpec:

@@ -21,7 +21,7 @@ from orchestration.config.request import LOCUST_USERS, SweepRequest
 from orchestration.config.scenario import Scenario
 from orchestration.engines.background import lookup
 from orchestration.engines.interface import registry
-from orchestration.engines.interface.capabilities import RunsScripts
+from orchestration.engines.interface.capabilities import DropsTestTable, RunsScripts
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import UsageError
@@ -29,6 +29,7 @@ from orchestration.input_files import INIT_SCRIPT, FileKind, read_chunks, why_un
 from orchestration.load.contract.locustfile import URL_VARIABLE, Locustfile, UserClass
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.runner.clusters import differing_option
+from orchestration.runner.released_init import UsedObjects, used_objects
 from orchestration.system.network import HOST, is_same_port
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, series
@@ -379,11 +380,27 @@ def prepare(scenario: Scenario, secret: str, cluster: Cluster, say: Callable[[st
     if custom.kind == "pgbench":
         pgbench.create_tables(scenario, cluster, secret)
     if custom.init:
-        if not isinstance(cluster, RunsScripts):
-            raise UsageError("This cluster cannot run SQL scripts. Omit --init.")
         say(f"Running {Path(custom.init).name}.")
-        cluster.run_script(Path(custom.init))
+    initialize_database(cluster, custom.init, say, is_for_application=bool(custom.app))
     if custom.kind == "pgbench":
         pgbench.rehearse(scenario, cluster, secret)
     elif custom.kind == "sql":
         sql.rehearse(scenario, cluster, secret)
+
+
+def initialize_database(
+    cluster: Cluster, init: str, say: Callable[[str], None], *, is_for_application: bool
+) -> None:
+    """Run the script ``init``, if there is one. For an application, first empty the database."""
+    if is_for_application and isinstance(cluster, DropsTestTable):
+        used = used_objects(Path(init)) if init else UsedObjects()
+        if used.table:
+            say("The table quorumeter.kv stays in the database, because --init names it.")
+        else:
+            if used.schema:
+                say("The default schema is quorumeter, because --init names it.")
+            cluster.drop_test_table(keeps_schema=used.schema)
+    if init:
+        if not isinstance(cluster, RunsScripts):
+            raise UsageError("This cluster cannot run SQL scripts. Omit --init.")
+        cluster.run_script(Path(init))

@@ -90,6 +90,9 @@ class StableAddress:
         """Send new connections to this server. With None, close them, as a load balancer does."""
         self._call(self._lead_to(server_port))
 
+    def disconnect(self) -> None:
+        self._call(self._disconnect())
+
     def go_silent(self) -> None:
         """Never respond on the open connections again, nor to new ones until `lead_to`."""
         self._call(self._go_silent())
@@ -225,10 +228,13 @@ class StableAddress:
             if not connection.is_silent or clients.get(connection.client_port)
         ]
 
-    async def _close(self) -> None:
-        self._server.close()
+    async def _disconnect(self) -> None:
         for connection in self._connections:
             connection.client.transport.abort()
+
+    async def _close(self) -> None:
+        self._server.close()
+        await self._disconnect()
         tasks = asyncio.all_tasks() - {asyncio.current_task()}
         for task in tasks:
             task.cancel()

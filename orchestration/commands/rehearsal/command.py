@@ -29,6 +29,7 @@ from orchestration.errors import ExitCode
 from orchestration.report.markup import plain
 from orchestration.runner.application import check_host_is_free, running_application
 from orchestration.runner.clusters import password_of
+from orchestration.runner.custom import initialize_database
 from orchestration.runner.index import write_index
 from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.output import OutputOptions, print_plan
@@ -41,7 +42,6 @@ from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
     from orchestration.commands.drill.application import Application
-    from orchestration.engines.interface.capabilities import RunsScripts
 
 LONGEST_DRILL_S: Final = 86_400.0
 
@@ -129,8 +129,7 @@ class _Rehearsal:
             say=print_problem,
         )
         with open_cluster(spec, context) as started:
-            if self.plan.workload.init:
-                cast("RunsScripts", started).run_script(Path(self.plan.workload.init))
+            initialize_database(started, self.plan.workload.init, self.say, is_for_application=True)
             cluster = for_failovers(started)
             cluster.set_quorum(self.plan.k)
             port = port_of(cluster.leader_url)
@@ -139,6 +138,7 @@ class _Rehearsal:
                 yield Deployment(cluster, address, probe_address)
 
     def _measure(self, fault: Fault, deployment: Deployment, folder: Path) -> None:
+        deployment.prepare(fault)
         with running_application(
             self.plan.app,
             host=self.plan.workload.host,
@@ -150,6 +150,7 @@ class _Rehearsal:
             # Only now, because some migration tools refuse a database with an unknown table.
             url = self._url_at(deployment.probe_address, deployment)
             probe = probe_class(find(self.spec.engine))(url, self.secret, new_table_name())
+            probe.may_have_consumers = False
             run = DrillRun(folder, self._prepare_drill(fault, probe))
             with self._uninterrupted(Monitor(run, probe, None, silent_console())) as monitor:
                 watch = Watch(

@@ -7,9 +7,13 @@ from typing import cast
 from urllib.parse import urlsplit
 
 from orchestration.commands.rehearsal.address import StableAddress
-from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.config.rehearsal import CRASHES, Fault
 from orchestration.engines.base import faults
-from orchestration.engines.interface.capabilities import HasWritableFollowers, ShowsApplication
+from orchestration.engines.interface.capabilities import (
+    HasWritableFollowers,
+    ShowsApplication,
+    SwitchesOver,
+)
 from orchestration.engines.interface.protocol import FailoverCluster
 
 
@@ -34,9 +38,16 @@ class Deployment:
     def rejected_writes(self) -> int:
         return self.servers.rejected_writes(self._read_only_url) if self._read_only_url else 0
 
+    def prepare(self, fault: Fault) -> None:
+        """Call it before the application connects."""
+        if fault == "switchover":
+            cast("SwitchesOver", self.cluster).prepare_demotion()
+
     def under(self, fault: Fault) -> AbstractContextManager[None]:
         """Return a context in which the fault is in effect. Afterward, the database works."""
-        if fault in FAILOVERS:
+        if fault == "switchover":
+            return self._switching_over()
+        if fault in CRASHES:
             return self._failing_over(fault)
         quorum = self.cluster.quorum()
         return self._frozen(1 if fault == "one-standby" else quorum.followers - quorum.k + 1)
@@ -60,8 +71,21 @@ class Deployment:
             self.address.lead_to(port_of(follower_url))
             self._read_only_url = follower_url
         yield
+        self._lead_to_leader()
+
+    @contextmanager
+    def _switching_over(self) -> Iterator[None]:
+        self._read_only_url = self.cluster.leader_url
+        cast("SwitchesOver", self.cluster).demote()
+        self.probe_address.lead_to(None)
+        self.probe_address.disconnect()
+        self.cluster.promote("most-received")
+        yield
+        self._lead_to_leader()
+
+    def _lead_to_leader(self) -> None:
         for address in (self.address, self.probe_address):
-            address.lead_to(port_of(cluster.leader_url))
+            address.lead_to(port_of(self.cluster.leader_url))
 
     @contextmanager
     def _frozen(self, followers: int) -> Iterator[None]:

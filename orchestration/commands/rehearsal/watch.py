@@ -20,7 +20,7 @@ from orchestration.commands.rehearsal.records import (
 )
 from orchestration.commands.rehearsal.signs import Signs
 from orchestration.commands.rehearsal.writes import has_controls
-from orchestration.config.rehearsal import FAILOVERS, Fault
+from orchestration.config.rehearsal import CRASHES, Fault
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.load.contract.request_log import Response
 from orchestration.runner.application import ApplicationError, RunningApplication
@@ -128,7 +128,7 @@ class Watch:
     def _go_through(self, fault: Fault, commands_at_start: Mapping[int, str]) -> FaultRecord:
         address, monitor = self.deployment.address, self.monitor
         signs = Signs(self.deployment, self.app, commands_at_start, self.plan.settle_s)
-        if fault in FAILOVERS:
+        if fault in CRASHES:
             self._await_query()
         self._check_is_running()  # the waits since the baseline can take half a minute
         before = address.open_connections()

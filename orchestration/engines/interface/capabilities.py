@@ -128,6 +128,24 @@ class RunsScripts(Protocol):
 
 
 @runtime_checkable
+class DropsTestTable(Protocol):
+    """A local cluster whose test table is in the database of `Engine.sql_url`."""
+
+    def drop_test_table(self, *, keeps_schema: bool) -> None:
+        """Leave that database as ``CREATE DATABASE`` makes it, for an application."""
+
+
+class SwitchesOver(Protocol):
+    """A local cluster of an engine with `Engine.has_online_demotion`."""
+
+    def prepare_demotion(self) -> None:
+        """Call it before the clients connect whose writes `demote` must stop."""
+
+    def demote(self) -> None:
+        """Make the leader read-only with its connections open, and let the followers catch up."""
+
+
+@runtime_checkable
 class HasWritableFollowers(Protocol):
     """A local cluster whose followers accept the writes of its own user."""
 
@@ -145,8 +163,11 @@ class ShowsApplication(Protocol):
             ClusterError: The engine's dump program is missing, or has failed.
         """
 
+    def end_of_log(self, size: int) -> bytes:
+        """Return up to so many of the newest bytes of the log that the leader replicates."""
+
     def rejected_writes(self, url: str) -> int:
-        """Return how many writes this read-only follower has been sent."""
+        """Return how many writes this read-only server has been sent."""
 
     def canceled_commits(self) -> int:
         """Return how many commits were canceled while they waited for the quorum; 0 if unknown."""

@@ -187,6 +187,9 @@ class Engine:
         timeout_parameters: URL parameters with which a drill gives up a connection to a dead host.
         subscription: a regular expression for what a client sends to receive notifications. Its
             first group matches if the client cancels that instead.
+        transaction_end: a regular expression for a response that ends a transaction. Its first
+            group matches if that did not commit. Empty if the log has only committed writes.
+        has_online_demotion: whether a leader can become read-only and keep its connections.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
             values (empty if any is permitted); None if the engine's client checks them itself.
         priority_settings: the values of ``--set`` with which a write waits for the first k
@@ -263,6 +266,8 @@ class Engine:
     app_variables: Mapping[str, str] = field(default_factory=dict)
     has_sql: bool = False
     serves_http_users: bool = False
+    transaction_end: bytes = b""
+    has_online_demotion: bool = False
     read_only_remedy: str = "Discard a connection after a read-only error."
     dead_host_settings: str = "a deadline that closes the connection without canceling the query"
     without_fallback: tuple[str, ...] = ()

@@ -128,6 +128,8 @@ class Probe(ABC):
         place: the table in the engine's words, such as "the table quorumeter_drill_1f0c9a7e".
         by_hand: the command with which a user removes it.
         follows_leader: whether the engine's clients leave a read-only server by themselves.
+        may_have_consumers: false for a cluster of our own, in which a publication has no
+            subscriber that the table could harm.
         host_timeout_s: how long a login waits for one of several hosts, if the address says so.
         skips_read_only: whether the address tells clients to skip hosts that are read-only.
         skipped: how the hosts had failed that successful logins have skipped.
@@ -143,6 +145,7 @@ class Probe(ABC):
     place: str
     by_hand: str
     follows_leader = skips_read_only = False
+    may_have_consumers = True
     host_timeout_s = 0
 
     def __init__(self, url: str, secret: str, table: str) -> None:

@@ -123,7 +123,11 @@ MARIADB: Final = MysqlFamily(
     has_sql=True,
     without_fallback=("rpl_semi_sync_master_timeout=4294967295",),
     timeout_parameters="read_timeout=5",
-    read_only_remedy="Discard a connection after error 1290.",
+    has_online_demotion=True,
+    read_only_remedy=(
+        "Discard a connection after error 1290. A check of new connections does not cover a "
+        "switchover."
+    ),
     manual=Manual(
         too_few=(
             "commits block at most until `rpl_semi_sync_master_timeout` expires, and then "

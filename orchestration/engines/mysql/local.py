@@ -16,11 +16,11 @@ from orchestration.engines.base.local import LocalCluster, check_rule, choose, p
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.polling import wait_until, with_retries
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
 from orchestration.engines.mysql.address import USER
-from orchestration.engines.mysql.queries import CREATE, SemiSyncQueries
+from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
 
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 
 ACCOUNTS_FILE = "accounts.sql"
+# The account that makes a server read-only, which our usual one may no longer be permitted to do.
+OPERATOR = f"{USER}_operator"
 # The folder with the empty database.
 EMPTY = "empty"
 # The client names the line on which the statement begins.
@@ -67,8 +69,10 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     dump_program: ClassVar[str]
     dump_options: ClassVar[tuple[str, ...]] = ()
     """What a dump needs in order to take no global lock."""
-    read_only: ClassVar[tuple[str, ...]]
-    """Statements after which a replica rejects the writes of our user too."""
+    read_only: ClassVar[str]
+    """The variable that makes a server reject writes."""
+    obeying_read_only: ClassVar[tuple[str, ...]] = ()
+    """Statements after which that variable applies to the new connections of our user too."""
     replica: ClassVar[str]
     """The word for a replica in statements."""
     change: ClassVar[str]
@@ -152,9 +156,37 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         command = [*self._client(self.client_program, self.leader_url), *options]
         run_client(command, path, os.environ | self._login, CLIENT_ERROR)
 
+    def drop_test_table(self, *, keeps_schema: bool) -> None:
+        del keeps_schema  # here, the schema is the database
+        self._ask(self.leader_url, f"DROP TABLE {TABLE}")
+
     def make_read_only(self, url: str) -> None:
-        for statement in ("SET GLOBAL log_output = 'TABLE', general_log = ON", *self.read_only):
+        self._prepare_read_only(url)
+        self._set_read_only(url)
+
+    def prepare_demotion(self) -> None:
+        self._prepare_read_only(self.leader_url)
+
+    def demote(self) -> None:
+        self._set_read_only(self.leader_url)
+        last = self._applied(self.leader_url)
+        wait_until(
+            lambda: all(self._applied(url) >= last for url in self.follower_urls),
+            "a replica has not caught up with the read-only primary",
+        )
+
+    def _prepare_read_only(self, url: str) -> None:
+        self._ask(url, "SET sql_log_bin = 0")
+        self._ask(url, "CREATE USER %s@%s IDENTIFIED BY %s", OPERATOR, HOST, self.secret)
+        self._ask(url, "GRANT ALL ON *.* TO %s@%s", OPERATOR, HOST)
+        for statement in (*self.obeying_read_only, "SET sql_log_bin = 1"):
             self._ask(url, statement)
+
+    def _set_read_only(self, url: str) -> None:
+        as_operator = url.replace(f"{USER}@", f"{OPERATOR}@")
+        # It waits for running statements, and times out if one of them waits for a row lock.
+        with_retries(lambda: self._ask(as_operator, f"SET GLOBAL {self.read_only} = ON"))
+        self._ask(as_operator, "SET GLOBAL log_output = 'TABLE', general_log = ON")
 
     def dump(self) -> Iterator[tuple[str, bytes]]:
         command = [
@@ -164,6 +196,12 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             LOCAL_DATABASE,
         ]
         return read_dump(command, os.environ | self._login, DUMPED_TABLE)
+
+    def end_of_log(self, size: int) -> bytes:
+        newest = max((self.home / str(self._leader)).glob("binlog.[0-9]*"))
+        with newest.open("rb") as log:
+            log.seek(max(log.seek(0, os.SEEK_END) - size, 0))
+            return log.read(size)
 
     def rejected_writes(self, url: str) -> int:
         return int(self._ask(url, LOGGED_WRITES, f"%[{HOST}]", WRITING_STATEMENT)[0][0])

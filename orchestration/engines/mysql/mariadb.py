@@ -47,10 +47,10 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
     # Since version 11.4, servers and clients would use TLS, unlike with the other engines.
     server_flags = client_options = ("--skip-ssl",)
     client_program, dump_program = "mariadb", "mariadb-dump"
+    read_only = "read_only"
     # MariaDB has no super_read_only. Before version 10.11, SUPER also overrides read_only.
-    read_only = (
-        "SET GLOBAL read_only = ON",
-        "SET sql_log_bin = 0",
+    obeying_read_only = (
+        "SET GLOBAL log_bin_trust_function_creators = ON",  # or creating a trigger needs SUPER
         "REVOKE READ_ONLY ADMIN, SUPER ON *.* FROM CURRENT_USER",
     )
     accounts, replica, change = ACCOUNTS, "SLAVE", CHANGE

@@ -63,7 +63,7 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
     server_flags = ("--no-monitor",) if sys.platform == "win32" else ()
     client_program, client_options = "mysql", ("--get-server-public-key",)
     dump_program, dump_options = "mysqldump", ("--set-gtid-purged=OFF",)
-    read_only = ("SET GLOBAL super_read_only = ON",)
+    read_only = "super_read_only"
     accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
 
     def _own_options(self) -> dict[str, object]:

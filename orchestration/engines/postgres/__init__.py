@@ -159,16 +159,19 @@ POSTGRES: Final = Postgres(
     },
     has_sql=True,
     read_only_remedy=(
-        "Discard a connection after error 25006. With libpq, also set "
+        "Discard a connection after error 25006. If the driver is built on libpq, also set "
         "`target_session_attrs=read-write`."
     ),
     timeout_parameters="tcp_user_timeout=5000&keepalives_idle=2&keepalives_interval=1",
     dead_host_settings=(
-        "`tcp_user_timeout` and keepalives if the driver has them, or else a deadline that closes "
-        "the connection without canceling the query"
+        "`tcp_user_timeout` and keepalives if the driver is built on libpq. Other drivers need "
+        "their own TCP settings, or a deadline that closes the connection without canceling the "
+        "query"
     ),
     # A statement follows the header of a Query message, the name in a Parse message, or another.
     subscription=rb"(?is)(?:Q\0\0..|\0|;)\s*(un)?listen\s+(?:[\w*]+|\"[^\"]+\")\s*(?=[;\0])",
+    # ReadyForQuery with the status "idle". Two zeros before it are the end of an error.
+    transaction_end=rb"(ROLLBACK\0|\0\0)?Z\0\0\0\x05I\Z",
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
         too_few="commits block, unless a manager such as Patroni lowers k",

@@ -48,6 +48,10 @@ LOCALE = {"LC_ALL": "C"}
 # The standby that has received the most WAL is promoted, or with "most-applied", replayed the most.
 POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
 RECEIVING = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+END_OF_WAL = """
+SELECT pg_read_binary_file('pg_wal/' || file_name, file_offset - size, size)
+FROM pg_walfile_name_offset(pg_current_wal_lsn()), least(file_offset, %s) AS size
+"""
 
 # psql names the line on which the statement ends. Details and hints follow on further lines.
 PSQL_ERROR = re.compile(
@@ -146,6 +150,9 @@ class PostgresCluster(PostgresServers, LocalCluster):
         options = ("--data-only", "--load-via-partition-root", "--lock-wait-timeout=30s")
         command = (self._program("pg_dump"), *options, "--no-password", self.leader_url)
         return read_dump(command, _client_environment(self.secret), DUMPED_TABLE)
+
+    def end_of_log(self, size: int) -> bytes:
+        return bytes(self._ask(self.leader_url, END_OF_WAL, size)[0][0])
 
     def rejected_writes(self, url: str) -> int:
         return sum(self._logged(node, REJECTED_WRITE) for node in self.nodes if node.url == url)

@@ -88,7 +88,9 @@ class PostgresSession:
         *,
         for_writes: bool,
         accepts_read_only: bool,
+        may_have_consumers: bool,
     ) -> None:
+        self._may_have_consumers = may_have_consumers
         host = parameters.get("host") or parameters.get("hostaddr") or "default socket"
         self._table, self._address = table, join_host(host, parameters.get("port"))
         self._canceled_waits, self._prefix = 0, _TO_PRIMARY if for_writes else ""
@@ -164,7 +166,7 @@ class PostgresSession:
     def create(self) -> None:
         self._check_privilege()
         # After a cutover, this can be another server, with publications of its own.
-        if reason := safety.why_consumed(self._query, self._table):
+        if self._may_have_consumers and (reason := safety.why_consumed(self._query, self._table)):
             raise ProbeError(Symptom.ERROR, reason, is_definite=True)
         self._query(f"CREATE TABLE IF NOT EXISTS {self._table} (n bigint PRIMARY KEY)")
 
@@ -318,7 +320,10 @@ class PostgresProbe(Probe):
             is_measured and not (is_list or self.skips_read_only)
         )
         session = partial(
-            PostgresSession, for_writes=for_writes, accepts_read_only=accepts_read_only
+            PostgresSession,
+            for_writes=for_writes,
+            accepts_read_only=accepts_read_only,
+            may_have_consumers=self.may_have_consumers,
         )
         return first_session(
             (

@@ -58,6 +58,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
     """SQL that each new connection executes first, unless it leads through a pooler."""
     silence_limit_s: ClassVar[float] = math.inf
     apply_timeout_s: ClassVar[float] = 30.0
+    _has_dropped_table = False
 
     def apply_quorum(self, wanted: str, standbys: int = 0) -> None:
         """Set `SETTING` on the primary, and return once it is in force for every connected standby.
@@ -118,7 +119,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
 
     def ensure_table(self) -> None:
         """Create the test table of a local cluster if it is missing, and wait until all have it."""
-        if not self.has_table(self.leader_url):
+        if not self._has_dropped_table and not self.has_table(self.leader_url):
             self.create_table(node.url for node in self.nodes)
             wait_until(
                 lambda: all(map(self.has_table, self.follower_urls)),
@@ -129,8 +130,17 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             for url in self.follower_urls:
                 self._forget(url)
 
+    def drop_test_table(self, *, keeps_schema: bool) -> None:
+        self._has_dropped_table = True
+        self._ask(self.leader_url, f"DROP TABLE {TABLE}")
+        if not keeps_schema:
+            # It has the user's name, and so would come before "public" in the search path.
+            self._ask(self.leader_url, "DROP SCHEMA quorumeter")
+
     def written(self) -> Written | None:
         """Rows written, if the server counts them. It may do so up to a second later."""
+        if self._has_dropped_table:
+            return None
         query = (
             "SELECT pg_postmaster_start_time()::text, n_tup_ins + n_tup_upd + n_tup_del, "
             "current_setting('track_counts') "

@@ -1,0 +1,54 @@
+"""Finds what an ``--init`` script needs of the objects that version 0.6.0 left in the database."""
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from orchestration.input_files import INIT_SCRIPT, read_lines
+
+# The user has the schema's name too, as in "OWNER TO quorumeter".
+_SCHEMA: Final = re.compile(
+    rb"(?i)(?<![\w@/-])quorumeter\.\w|\bschema\s+(if\s+(not\s+)?exists\s+)?quorumeter\b"
+    rb"|\bsearch_path\b[^;]*\bquorumeter\b"
+)
+_TABLE: Final = re.compile(
+    rb"(?i)\b(?P<own>create\s+table|drop\s+table\s+if\s+exists)\s+(\w+\.)?kv\b"
+    rb"|\b(table|into|from|join|update|truncate|copy|references|like|on)\s+(\w+\.)?kv\b"
+)
+_INCLUDE: Final = re.compile(rb"(?i)\s*(\\i\w*|source|\\\.)\s+'?(?P<file>[^';\r\n]+)")
+
+
+class UsedObjects(NamedTuple):
+    schema: bool = False
+    table: bool = False
+
+
+def used_objects(script: Path) -> UsedObjects:
+    """A script that begins by creating its own table ``kv`` does not use ours."""
+    names_schema, first_mention = False, None
+    for line in _lines(script, script.parent, set()):
+        lowered = line.lower()  # the expressions would be slow on the rows of a dump
+        if b"quorumeter" in lowered and _SCHEMA.search(line):
+            names_schema = True
+        if first_mention is None and b"kv" in lowered:
+            first_mention = _TABLE.search(line)
+    return UsedObjects(names_schema, first_mention is not None and not first_mention["own"])
+
+
+def _lines(script: Path, working_folder: Path, seen: set[Path]) -> Iterator[bytes]:
+    """Yield the lines of a script and of those that it includes, without comments and quoting."""
+    # Unlike Path.is_file, this accepts a name that is too long, such as a row of a dump.
+    if not os.path.isfile(script) or script.resolve() in seen:  # noqa: PTH113
+        return
+    seen.add(script.resolve())
+    for stored_line in read_lines(script, INIT_SCRIPT):
+        # In UTF-16, every other byte is zero.
+        line = stored_line.translate(None, b'\0"`').partition(b"--")[0]
+        if include := _INCLUDE.match(line):
+            name = include["file"].strip().decode(errors="replace")
+            for folder in (working_folder, script.parent):
+                yield from _lines(folder / name, working_folder, seen)
+        else:
+            yield line
