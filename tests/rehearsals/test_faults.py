@@ -20,9 +20,10 @@ def engine(request, require_server):
 
 def test_careful_pool_recovers_when_its_own_log_says(engine, tmp_path):
     rehearsal = Rehearsal(tmp_path, "careful", engine, "--require=lost=0")
-    assert "recovered from 5 of 5 faults" in rehearsal.run(exit_code=0)
+    rehearsal.run(exit_code=0)
     faults = rehearsal.faults
-    assert [result["drill"]["failovers"] for result in faults.values()] == [1, 1, 1, 0, 0]
+    failovers = [1, 1, 1, 0, 0] if engine.endswith("postgres") else [1, 1, 1, 1, 0, 0]
+    assert [result["drill"]["failovers"] for result in faults.values()] == failovers
     assert not any(result["connections"]["stranded"] for result in faults.values())
     assert {(result["app_lost"], result["app_duplicates"]) for result in faults.values()} == {
         (0, 0)
@@ -43,6 +44,19 @@ def test_naive_pool_stays_on_old_servers(engine, tmp_path):
         (result["diagnosis"], result["connections"]["stranded"])
         for result in rehearsal.faults.values()
     ] == [("stayed-read-only", 4), ("stayed-on-dead-host", 4)]
+
+
+@pytest.mark.parametrize("name", ["mysql", "mariadb"])
+def test_switchover_keeps_the_connections_to_the_old_primary(name, require_server, tmp_path):
+    require_server(name)
+    options = (f"--engine={name}", "--faults=switchover", "--timeout=5s")
+    rehearsal = Rehearsal(tmp_path, "naive", *options)
+    assert "4 connections stayed on the read-only server" in rehearsal.run(exit_code=99)
+    result = rehearsal.faults["switchover"]
+    assert (result["lost"], result["app_lost"]) == (0, 0)
+    assert [kind["name"] for kind in result["drill"]["application"]["kinds"] if kind["errors"]] == [
+        "POST /orders"
+    ]
 
 
 def test_reads_with_their_own_pool_continue_and_copied_users_do_not_log_in(tmp_path):

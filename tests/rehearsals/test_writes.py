@@ -3,7 +3,7 @@
 import pytest
 
 from orchestration.config.rehearsal import ENGINES
-from tests.cluster.drill.rehearsing import LOCUSTFILE, SCHEMA, Rehearsal
+from tests.cluster.drill.rehearsing import LOCUSTFILE, MOSTLY_READS, SCHEMA, Rehearsal
 
 ONLY_WRITES = LOCUSTFILE.replace('self.client.get("/stock")', "")
 AUDIT_TABLE = """
@@ -27,13 +27,36 @@ def test_writes_that_fail_after_their_response_are_lost(engine, require_server, 
     assert unanswered in range(1, 5)
 
 
-def test_retry_of_a_commit_without_a_response_is_a_duplicate(tmp_path):
-    options = ("--faults=crash", "--fault-duration=8s")
-    rehearsal = Rehearsal(tmp_path, "retrying", *options, users=ONLY_WRITES)
+@pytest.mark.parametrize("engine", ["mysql", "mariadb"])
+def test_retry_of_a_commit_without_a_response_is_a_duplicate(engine, require_server, tmp_path):
+    require_server(engine)
+    options = (f"--engine={engine}", "--faults=crash", "--fault-duration=8s")
+    rehearsal = Rehearsal(tmp_path, "retrying", *options, users=MOSTLY_READS)
     assert "twice, such as" in rehearsal.run(exit_code=1)
     crash = rehearsal.faults["crash"]
     assert (crash["app_lost"], crash["app_duplicates"]) == (0, len(rehearsal.own_values("twice")))
     assert crash["downtime_s"] > 7
+
+
+def test_safe_retries_of_two_kinds_of_request_pass(tmp_path):
+    users = LOCUSTFILE.replace('name="/orders"', 'name="/gifts" if note < "5" else "/orders"')
+    options = ("--faults=crash", "--require=app_duplicates=0")
+    rehearsal = Rehearsal(tmp_path, "idempotent", *options, users=users)
+    rehearsal.run(exit_code=0)
+    assert [kind["duplicates"] for kind in rehearsal.faults["crash"]["writes"]] == [0, 0]
+
+
+def test_canceled_commits_that_are_acknowledged_fail(tmp_path):
+    output = Rehearsal(tmp_path, "canceling", "--faults=no-quorum").run(exit_code=1)
+    assert "writes without a quorum" in output
+
+
+@pytest.mark.parametrize("engine", ["postgres", "mariadb"])
+def test_worker_that_stops_silently_does_not_pass(engine, require_server, tmp_path):
+    require_server(engine)
+    schema = "CREATE TABLE orders (note text, is_sent boolean DEFAULT false);"
+    options = (f"--engine={engine}", "--faults=crash", "--timeout=5s")
+    assert "in column 2 of" in Rehearsal(tmp_path, "stalling", *options, schema=schema).run(2)
 
 
 def test_audit_table_queue_and_replaced_workers_cause_no_alarm(tmp_path):
@@ -50,7 +73,7 @@ def test_deleted_rows_are_no_loss(tmp_path):
 
 def test_worker_that_exits_is_named_with_its_queue(tmp_path):
     rehearsal = Rehearsal(tmp_path, "unwatched-queue", "--faults=crash", "--timeout=4s")
-    assert "Some are in `quorumeter.jobs`" in rehearsal.run(exit_code=1)
+    assert "Some are in `public.jobs`" in rehearsal.run(exit_code=1)
     crash = rehearsal.faults["crash"]
     assert crash["outcome"] == "exited"
     assert ["mortal-worker" in command for command in crash["exited_processes"]] == [True]

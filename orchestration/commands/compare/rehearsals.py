@@ -134,19 +134,25 @@ def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
 
 def _has_incomparable_writes(base: FaultResult, new: FaultResult) -> bool:
     """Whether only BASE has counted lost or duplicated writes, or only NEW has and found some."""
-    counts = [(base.app_lost, new.app_lost), (base.app_duplicates, new.app_duplicates)]
-    # A sum leaves out the kinds of request that could not be checked.
-    for before, after in product(base.writes, new.writes):
-        if before.request == after.request:
-            counts += [(before.lost, after.lost), (before.duplicates, after.duplicates)]
+    counts = _write_counts(base, new)
     return any(in_new if in_base is None else in_new is None for in_base, in_new in counts)
 
 
+def _write_counts(first: FaultResult, second: FaultResult) -> list[tuple[int | None, int | None]]:
+    """Pair the sums, and the counts of each kind, because a sum can be unknown or partial."""
+    counts = [(first.app_lost, second.app_lost), (first.app_duplicates, second.app_duplicates)]
+    for one, other in product(first.writes, second.writes):
+        if one.request == other.request:
+            counts.append((one.lost, other.lost))
+            counts.append((first.duplicates_of(one), second.duplicates_of(other)))
+    return counts
+
+
 def _has_new_failure(result: FaultResult, other: FaultResult) -> bool:
-    if result.app_lost and other.app_lost == 0:
+    if any(number and others == 0 for number, others in _write_counts(result, other)):
         return True
-    if result.app_duplicates and other.app_duplicates == 0:
-        return True
+    if result.unprotected_writes and not other.unprotected_writes:
+        return other.outcome == "recovered"
     if result.lost and not other.lost:
         return other.outcome != "not-tested"
     if other.outcome != "recovered":
@@ -185,7 +191,7 @@ def _text(result: FaultResult) -> str:
     text = sentences.application_downtime(result)
     if result.outcome == "not-recovered":
         text = "did not recover"
-    if result.has_wrong_writes:
+    if result.has_wrong_writes or result.unprotected_writes:
         text += f"; {write_sentences.outcome(result)}"
     return f"{text}; {count(result.lost, 'write')} lost" if result.lost else text
 
@@ -208,6 +214,8 @@ def _headline(faults: list[FaultComparison], new: RehearsalSummary) -> str:
         parts.append(f"In NEW, the application did not recover from {series(failed)}.")
     if wrong := [fault.fault for fault in new.faults if fault.has_wrong_writes]:
         parts.append(f"In NEW, the application lost or duplicated writes in {series(wrong)}.")
+    if unprotected := [fault.fault for fault in new.faults if fault.unprotected_writes]:
+        parts.append(f"In NEW, writes were acknowledged without a quorum in {series(unprotected)}.")
     if losing := [fault.fault for fault in new.faults if fault.lost]:
         parts.append(f"In NEW, the database lost writes in {series(losing)}.")
     return " ".join(parts)

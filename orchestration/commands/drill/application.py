@@ -1,6 +1,6 @@
 """The user's application during a drill: checks its locustfile, runs it, and follows its log."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import deepcopy
 from pathlib import Path
@@ -25,9 +25,11 @@ from orchestration.load.contract.passwords import mask_files
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.request_log import (
     ORIGIN_VARIABLE,
+    SENT_VALUES_FILE,
     STEADY_DEMAND_FILE,
     Line,
     Response,
+    SentValue,
     Waiting,
 )
 from orchestration.runner.custom import read_locustfile
@@ -93,6 +95,7 @@ class Application:
 
     def stop(self) -> None:
         self._processes.stop()
+        (self._folder / SENT_VALUES_FILE).unlink(missing_ok=True)
         mask_files(self._folder)
 
     def check_running(self) -> None:
@@ -173,6 +176,21 @@ class Application:
             yield
         finally:
             flag.unlink()
+
+    @contextmanager
+    def announcing_values(self) -> Iterator[Callable[[], Iterator[tuple[str, str]]]]:
+        """Yield a function that returns the kind and the stored value of each new request."""
+        kinds, path = Kinds(self._run.requests()), self._folder / SENT_VALUES_FILE
+        path.touch()
+        with path.open("rb") as file:
+
+            def new_values() -> Iterator[tuple[str, str]]:
+                for text in file.read().splitlines():
+                    with suppress(msgspec.DecodeError):  # it is still being written
+                        sent = msgspec.json.decode(text, type=SentValue)
+                        yield kinds.kind_of(sent.name), sent.stored
+
+            yield new_values
 
     def _follow(self, until_ns: int) -> Recovery:
         # The kinds of request can change until their sample is complete.

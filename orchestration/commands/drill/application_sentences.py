@@ -1,5 +1,6 @@
 """What a drill has seen of the application, in words."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -28,8 +29,8 @@ def downtime(result: ApplicationResult | RequestResult) -> str:
 def errors(app: ApplicationResult) -> str:
     if app.downtime_at_most_s is None:
         return f"at least {app.errors:,}" if app.errors else "none seen"
-    if app.ignored_errors:
-        return f"{app.errors:,} to {app.errors + app.ignored_errors:,}"
+    if app.errors_at_most > app.errors:
+        return f"{app.errors:,} to {app.errors_at_most:,}"
     return f"{app.errors:,}"
 
 
@@ -78,6 +79,7 @@ def warnings(app: ApplicationResult) -> Iterator[Caution]:
             f"{_names(unchecked)} succeeded while the database was down, so errors may be hidden.",
             "Check the content of the responses with `catch_response`.",
         )
+    yield from unusual_redirects(app)
     if app.stopped_users:
         yield Caution(
             f"{count(app.stopped_users, 'user')} of the locustfile stopped during the drill.",
@@ -103,6 +105,21 @@ def warnings(app: ApplicationResult) -> Iterator[Caution]:
         yield from _too_few_requests(app)
 
 
+def unusual_redirects(app: ApplicationResult) -> Iterator[Caution]:
+    kinds = defaultdict[str, list[RequestResult]](list)
+    for kind in app.kinds:
+        if kind.unknown_responses:
+            kinds[kind.unusual_redirect].append(kind)
+    for destination, diverted in kinds.items():
+        change = f"a redirect to {code(destination)}" if destination else "no redirect"
+        responses = count(sum(kind.unknown_responses for kind in diverted), "response")
+        yield Caution(
+            f"{_names(diverted)} got {change}, unlike before the fault, so the outcome of "
+            f"{responses} is unknown.",
+            "To decide it, use `catch_response`, and call `success()` or `failure()`.",
+        )
+
+
 def _may_be_normal(kind: RequestResult) -> bool:
     """Whether the baseline could have missed errors that are this common."""
     if not kind.baseline_requests:
@@ -111,7 +128,7 @@ def _may_be_normal(kind: RequestResult) -> bool:
 
 
 def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:
-    if unconfirmed := app.kinds_in("unconfirmed"):
+    if unconfirmed := [kind for kind in app.kinds_in("unconfirmed") if not kind.unknown_responses]:
         remedy = f"{_MORE_REQUESTS} The drill waits up to `--timeout`."
         if unconfirmed[0].relapses:
             error = (
@@ -140,6 +157,8 @@ def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:
 def undecided_limit(app: ApplicationResult) -> Caution:
     """Say why the upper bound on the downtime of a recovered application is so high."""
     longest = max(app.kinds, key=lambda kind: kind.downtime_at_most_s or 0.0)
+    if longest.unknown_responses:
+        return Caution(f"The upper end includes the unknown responses to {code(longest.name)}.")
     if longest.relapses:
         return Caution(
             f"Some {code(longest.name)} requests still failed or hung while others succeeded.",

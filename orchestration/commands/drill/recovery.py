@@ -9,7 +9,7 @@ docs/reference/drills.md lists the assumptions under which the invariant holds.
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Literal
 
 from msgspec.structs import replace
 
@@ -25,6 +25,8 @@ MAX_NAMES: Final = 100
 OTHER_NAMES: Final = "(other requests)"
 # A login need not be in `on_start`, and the logs of version 0.4.0 do not say whether it is.
 STARTUP_NS: Final = NS_PER_S
+
+Judgement = Literal["succeeded", "failed", "unknown"]
 
 
 def is_inside(response: Response, start_ns: int, end_ns: int) -> bool:
@@ -76,8 +78,8 @@ class Recovery:
         self._usual_ns = 0  # of the slowest request in the baseline
         self._has_worked = False
 
-    def add(self, line: Line) -> bool:
-        """Take the next line of `attribute_exceptions`, and return whether it is a failure."""
+    def add(self, line: Line) -> Judgement:
+        """Take the next line of `attribute_exceptions`, and return what a response counts as."""
         if self._given_up_ns and line.end_ns > self._given_up_ns[0]:
             del self._given_up_ns[0]
             if result := self.result():
@@ -86,23 +88,30 @@ class Recovery:
         self._enter_faults()
         if isinstance(line, Waiting):
             self._waiting = line
-            return False
+            return "unknown"
+        return self._add_response(line)
+
+    def _add_response(self, line: Response) -> Judgement:
         if self._first_ns is None:
             self._first_ns = line.end_ns
         kind = self._series(self._by_kind, self._kinds.kind_of(line.name))
         concerned = [kind, self._series(self._by_name, line.name)]
-        if self._faults:
-            line = replace(line, error=kind.baseline.error_of(line))
-        if not line.error:  # exceptions have no successes of their own
+        is_decided = not self._faults or line.error or line.is_approved
+        is_unknown = not is_decided and kind.baseline.redirects.is_unlike(line)
+        if not line.error and not is_unknown:  # exceptions have no successes of their own
             concerned.append(self._series(self._by_kind, TASK_EXCEPTIONS))
         if not line.is_setup and line.start_ns > self._first_ns + STARTUP_NS:
             for series in concerned:
                 series.is_recurring = True
+        if is_unknown:
+            for series in concerned:
+                series.add_unknown(line)
+            return "unknown"
         if self._faults:
             self._measure(line, kind, concerned)
         else:
             self._learn(line, concerned)
-        return bool(line.error)
+        return "failed" if line.error else "succeeded"
 
     def _enter_faults(self) -> None:
         if not self._faults:
@@ -208,8 +217,10 @@ class Recovery:
         kinds = [*map(self._unless_stuck, self._results(self._by_kind, hanging_kinds))]
         errors = sum(kind.errors for kind in kinds)
         was_down = any(outage.downtime_s * NS_PER_S > MIN_GAP_NS for outage in self._outages)
-        has_waited = any(series.has_waited for series in self._by_kind.values())
-        is_observed = bool(errors or hanging_names) or has_waited or not was_down
+        has_reacted = any(
+            series.has_waited or series.was_diverted for series in self._by_kind.values()
+        )
+        is_observed = bool(errors or hanging_names) or has_reacted or not was_down
         if not is_observed:
             kinds = [replace(kind, downtime_at_most_s=None) for kind in kinds]
         resumed_ns = self._outages[-1].end_ns if self._outages else 0
@@ -234,6 +245,7 @@ class Recovery:
             is_settled=is_recovered,
             errors=errors,
             ignored_errors=sum(series.errors.ignored for series in self._by_kind.values()),
+            unknown_responses=sum(kind.unknown_responses for kind in kinds),
             silence_s=silence_s,
             stopped_users=self._waiting.stopped_users,
             hanging=sum(self._waiting.overdue.get(name, 0) for name in hanging_names),

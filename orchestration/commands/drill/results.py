@@ -47,7 +47,6 @@ from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.commands.drill.verdict import judge
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Outcome
-from orchestration.load.contract.request_log import Response
 
 MAX_TIMELINE_POINTS: Final = 600
 TIMELINE_STEP_NS: Final = NS_PER_S // 5
@@ -158,9 +157,9 @@ def _application_result(
     succeeded, failed = [0] * len(timeline.lost), [0] * len(timeline.lost)
     step_ns = round(timeline.step_s * NS_PER_S)
     for line in takewhile(lambda line: line.end_ns <= end_ns, attribute_exceptions(run.requests())):
-        has_failed = recovery.add(line)
-        if isinstance(line, Response):
-            counts = failed if has_failed else succeeded
+        judgement = recovery.add(line)
+        if judgement != "unknown":
+            counts = failed if judgement == "failed" else succeeded
             counts[line.end_ns // step_ns] += 1
     result = recovery.result()
     if result is None:

@@ -202,8 +202,10 @@ def _lost_span(summary: DrillSummary) -> str:
     return f", spanning {span} (longest)" if len(losing) > 1 else f", spanning {span}"
 
 
-def warnings(summary: DrillSummary) -> Iterator[Caution]:
-    yield from _database_warnings(summary)
+def warnings(summary: DrillSummary, *, is_users_address: bool = True) -> Iterator[Caution]:
+    for warning in _database_warnings(summary):
+        # The remedies are changes to the cluster or its URL.
+        yield warning if is_users_address else Caution(warning.cause)
     if (app := summary.application) and summary.has_fault:
         yield from application_sentences.warnings(app)
         undecided = [test.quantity for test in summary.requirements if test.result == "unknown"]

@@ -8,7 +8,8 @@ In this example, ``.`` is a success, and ``x`` is *trouble*: a request that fail
                                   |-----------|   a streak, which must confirm the recovery
 
 The last ``x`` is a *relapse*. It shows that requests can succeed while others still fail, as in a
-pool with one bad connection, so a longer streak is needed.
+pool with one bad connection, so a longer streak is needed. A response that may or may not have
+worked counts as trouble for the episode and the streak, but ends a run.
 """
 
 from collections import deque
@@ -56,9 +57,15 @@ class _Run:
 
 @dataclass(slots=True)
 class _Episode:
-    """``outcomes`` begins once requests have worked after the fault, and is true for trouble."""
+    """The time in which requests may have been in trouble.
+
+    Attributes:
+        doubt_ns: the end of its last trouble or unknown response.
+        outcomes: begins once requests have worked after the fault, and is true for trouble.
+    """
 
     start_ns: int
+    doubt_ns: int = 0
     trouble_ns: int = 0
     trouble_sent_ns: int = 0
     relapses: int = 0
@@ -166,19 +173,21 @@ class Series:
     Attributes:
         is_recurring: whether it is also sent after users have started, unlike most logins.
         has_waited: whether a request waited for the database, and then succeeded.
+        was_diverted: whether a request during an outage had an unusual redirect.
         is_suspicious: whether a write succeeded, unchecked, while the database took no writes.
     """
 
     def __init__(self, name: str, settle_ns: int) -> None:
         self.name, self._settle_ns = name, settle_ns
         self.baseline, self.errors = Baseline(), _Errors()
-        self.is_recurring = self.has_waited = self.is_suspicious = False
+        self.is_recurring = self.has_waited = self.was_diverted = self.is_suspicious = False
         self._gaps = _Gaps()
         self._fault = Fault(0, 0)
         self._episode: _Episode | None = None
         self._streak = self._streak_start_ns = self._relapses = 0
         self._worked_ns = self._slowest_ns = 0
-        self._last_error = ""
+        self._last_error = self._unusual_redirect = ""
+        self._unknown_responses = 0
         self._fastest_ns: int | None = None
 
     @property
@@ -224,6 +233,18 @@ class Series:
             self._fastest_ns = min(self._fastest_ns or took_ns, took_ns)
             self._add_success(response)
 
+    def add_unknown(self, response: Response) -> None:
+        """Take a response whose redirect is unlike those of the baseline."""
+        self._unknown_responses += 1
+        self._unusual_redirect = response.redirect
+        self._slowest_ns = max(self._slowest_ns, response.end_ns - response.start_ns)
+        is_in_outage = response.start_ns < self._fault.end_ns
+        self.was_diverted = self.was_diverted or is_in_outage
+        episode = self._extend_episode(response)
+        if is_in_outage:  # an error page passes for a title until it is repeated
+            episode.start_ns = min(episode.start_ns, self._fault.start_ns)
+        self._gaps.run = None
+
     def _is_always_an_error(self, response: Response) -> bool:
         """For a missing icon, 404 is the normal response. A recurring write has to work."""
         is_normal = not self.baseline.successes and response.error in self.baseline.errors
@@ -233,27 +254,32 @@ class Series:
         return max(self._worked_ns, self._fault.start_ns - LEAD_NS)
 
     def _add_trouble(self, response: Response) -> None:
+        episode = self._extend_episode(response)
+        if episode.outcomes or episode.relapses:
+            episode.outcomes.append(True)
+        episode.trouble_ns = max(episode.trouble_ns, response.end_ns)
+        episode.trouble_sent_ns = max(episode.trouble_sent_ns, response.start_ns)
+        self._gaps.add_trouble(response.start_ns, response.end_ns, self.usual_ns or 0)
+
+    def _extend_episode(self, response: Response) -> _Episode:
         if self._episode is None or self._is_proven(response.start_ns):
             self._episode = _Episode(self._earliest_failure_ns())
         episode = self._episode
         if self._streak and response.start_ns > self._streak_start_ns:
             episode.relapses += 1
             self._relapses += 1
-            if episode.trouble_ns:
+            if episode.doubt_ns:
                 episode.successes_before_relapses += self._streak
-        if episode.outcomes or episode.relapses:
-            episode.outcomes.append(True)
         episode.start_ns = min(episode.start_ns, response.start_ns)
-        episode.trouble_ns = max(episode.trouble_ns, response.end_ns)
-        episode.trouble_sent_ns = max(episode.trouble_sent_ns, response.start_ns)
+        episode.doubt_ns = max(episode.doubt_ns, response.end_ns)
         self._streak = 0
         self._gaps.suspect(episode.start_ns)
-        self._gaps.add_trouble(response.start_ns, response.end_ns, self.usual_ns or 0)
+        return episode
 
     def _add_success(self, response: Response) -> None:
         self._worked_ns = max(self._worked_ns, response.start_ns)
         # The first success after trouble ends the episode, even if a hanging request ended the run.
-        if self._episode and self._gaps.success_ns <= self._episode.trouble_ns:
+        if self._episode and self._gaps.success_ns <= self._episode.doubt_ns:
             self._gaps.suspect(self._episode.start_ns)
         self._gaps.add_success(response.end_ns)
         if response.start_ns < self._fault.end_ns:
@@ -278,7 +304,7 @@ class Series:
         return MIN_STREAK
 
     def _is_confirmed(self, now_ns: int) -> bool:
-        is_quiet = not self._episode or now_ns - self._episode.trouble_ns >= self._settle_ns
+        is_quiet = not self._episode or now_ns - self._episode.doubt_ns >= self._settle_ns
         return is_quiet and self._streak >= self._needed_streak()
 
     def _is_proven(self, now_ns: int) -> bool:
@@ -294,14 +320,15 @@ class Series:
     def is_worth_waiting_for(self, now_ns: int) -> bool:
         if self._episode and self._is_failing(self._episode, now_ns):
             return True
-        useful_ns = max(self._gaps.success_ns, self._fault.end_ns)
+        doubt_ns = self._episode.doubt_ns if self._episode and self.was_diverted else 0
+        useful_ns = max(self._gaps.success_ns, self._fault.end_ns, doubt_ns)
         return not self._is_proven(now_ns) and now_ns - useful_ns < PATIENCE_NS
 
     def _is_failing(self, episode: _Episode, now_ns: int) -> bool:
         """Whether trouble continued into the second half of the time since the fault."""
         if self._is_confirmed(now_ns) or (self._streak and not episode.relapses):
             return False
-        if episode.relapses and sum(episode.outcomes) == 1:
+        if episode.relapses and sum(episode.outcomes) <= 1:
             return False  # a single late error shows neither a recovery nor a failure
         is_late = episode.trouble_ns > (self._fault.end_ns + now_ns) / 2
         return is_late and episode.trouble_sent_ns > self._fault.end_ns
@@ -311,7 +338,7 @@ class Series:
             return "failing"
         if not self._is_confirmed(now_ns):
             return "unconfirmed"
-        if self.is_suspicious and not self.errors.counted:
+        if self.is_suspicious and not (self.errors.counted or self.was_diverted):
             return "unchecked"
         if self.errors.are_ambiguous:
             return "ambiguous"
@@ -334,7 +361,8 @@ class Series:
         is_frequent = self.baseline.is_frequent(baseline_end_ns)
         downtime_ns = gaps.around_run_ns if is_frequent else gaps.least_ns
         # Nobody waits for a login between the starts of two users.
-        most_ns = gaps.most_ns if self.is_recurring or self.errors.counted else 0
+        is_awaited = self.is_recurring or self.errors.counted or self._unknown_responses
+        most_ns = gaps.most_ns if is_awaited else 0
         until_ns = self.errors.until_ns
         return RequestResult(
             name=self.name,
@@ -351,6 +379,8 @@ class Series:
             streak=self._streak,
             errors=self.errors.counted,
             last_error=self._last_error,
+            unknown_responses=self._unknown_responses,
+            unusual_redirect=self._unusual_redirect,
             errors_until_s=None if until_ns is None else rounded_s(until_ns),
             slowest_s=rounded_s(slowest_ns),
             is_frequent=is_frequent,

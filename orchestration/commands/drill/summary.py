@@ -124,6 +124,8 @@ class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
         relapses, streak: how often it failed again after a success, and its successes since the
             last failure or outage.
         last_error: the last error that counted.
+        unknown_responses, unusual_redirect: the responses whose redirect was unlike those before
+            the fault, and where the last one led (empty if it lacked the usual redirect).
     """
 
     name: str
@@ -142,6 +144,8 @@ class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
     relapses: int = 0
     streak: int = 0
     last_error: str = ""
+    unknown_responses: int = 0
+    unusual_redirect: str = ""
 
 
 class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -155,6 +159,7 @@ class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
             and none failed or hung in the last ``settle_s``.
         errors, ignored_errors: the requests that failed, and those with a usual error that did not
             count.
+        unknown_responses: the sum over ``kinds``. They count as neither successes nor errors.
         downtime_at_least_s: the lower end of the interval that decides requirements.
         downtime_at_most_s: its upper end, or None if there is none.
         is_observed: false if the database was down, but no request failed or slowed.
@@ -177,6 +182,7 @@ class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
     hanging: int = 0
     silence_s: float = 0.0
     ignored_errors: int = 0
+    unknown_responses: int = 0
     kinds: list[RequestResult] = []
     requests: list[RequestResult] = []
     succeeded: list[int] = []
@@ -184,6 +190,10 @@ class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
 
     def kinds_in(self, *states: RequestState) -> list[RequestResult]:
         return [kind for kind in self.kinds if kind.state in states]
+
+    @property
+    def errors_at_most(self) -> int:
+        return self.errors + self.ignored_errors + self.unknown_responses
 
     @property
     def is_broken(self) -> bool:

@@ -165,7 +165,7 @@ def _application(quantity: str, summary: DrillSummary) -> _Measurement | None:
         return None
     most_s, most_errors = math.inf, math.inf
     if app.downtime_at_most_s is not None:
-        most_s, most_errors = app.downtime_at_most_s, app.errors + app.ignored_errors
+        most_s, most_errors = app.downtime_at_most_s, app.errors_at_most
     if quantity == "app_errors":
         return _Measurement(app.errors, Interval(app.errors, most_errors))
     least_s = max(app.downtime_at_least_s - summary.longest_pause_s, 0)

@@ -15,6 +15,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Final, Self, TypeVar
 
+from orchestration.commands.rehearsal.commits import Commits
 from orchestration.system import silence
 from orchestration.system.network import HOST
 
@@ -54,7 +55,7 @@ class StableAddress:
         subscription: as in `Engine`.
 
     Attributes:
-        has_cut: whether `cut_next_response` has found a response.
+        has_cut: whether a response has been dropped.
         accepted: how many connections clients have opened.
         received_bytes: how much they have sent.
     """
@@ -63,6 +64,7 @@ class StableAddress:
         self.accepted = self.received_bytes = 0
         self.has_cut = False
         self._cut_after: int | None = None
+        self._commits: Commits | None = None
         self._subscription = re.compile(subscription) if subscription else None
         self._server_port: int | None = server_port
         self._is_silent = False
@@ -96,6 +98,10 @@ class StableAddress:
     def go_silent(self) -> None:
         """Never respond on the open connections again, nor to new ones until `lead_to`."""
         self._call(self._go_silent())
+
+    def cut_commits(self, commits: Commits | None) -> None:
+        """Drop the response to each commit that this object finds; None cancels that."""
+        self._call(self._cut_commits(commits))
 
     def cut_next_response(self, after_exchanges: int | None) -> None:
         """Drop one response, on a connection that has had so many exchanges; None cancels that.
@@ -147,7 +153,7 @@ class StableAddress:
                 responses, server = await asyncio.open_connection(HOST, connection.server_port)
                 self._start(self._forward_requests(connection, requests, server))
                 while (data := await responses.read(CHUNK_BYTES)) and not connection.is_silent:
-                    self._note_response(connection)
+                    self._note_response(connection, data)
                     if not connection.is_cut:
                         connection.client.write(data)
                         await connection.client.drain()
@@ -167,10 +173,14 @@ class StableAddress:
     def _note_request(self, connection: _Connection, data: bytes) -> None:
         self.received_bytes += len(data)
         connection.awaits_response = True
+        if self._commits:
+            self._commits.note_request(connection, data)
         for statement in self._subscription.finditer(data) if self._subscription else ():
             connection.is_listening = not statement[1]
 
-    def _note_response(self, connection: _Connection) -> None:
+    def _note_response(self, connection: _Connection, data: bytes) -> None:
+        if self._commits and self._commits.is_commit(connection, data):
+            connection.is_cut = self.has_cut = True
         if not connection.awaits_response:
             return
         if self._cut_after is not None and connection.exchanges >= self._cut_after:
@@ -178,6 +188,9 @@ class StableAddress:
             self._cut_after = None
         connection.awaits_response = False
         connection.exchanges += 1
+
+    async def _cut_commits(self, commits: Commits | None) -> None:
+        self._commits = commits
 
     async def _cut_next_response(self, after_exchanges: int | None) -> None:
         self._cut_after = None if self.has_cut else after_exchanges

@@ -167,7 +167,9 @@ class _Rehearsal:
             _store(replace(record, writes=writes.before_search(run)), folder)
             # The load has ended, but the application may still be working through a queue.
             patience_s = self.plan.timeout_s if record.app_exit_code is None else 0.0
-            checked = writes.check(run, deployment.servers.dump, patience_s)
+            checked = writes.check(
+                run, deployment.servers.dump, patience_s, record.interrupted_commits
+            )
             _store(replace(record, writes=checked), folder)
 
     @contextmanager

@@ -76,6 +76,20 @@ class Connections(msgspec.Struct, frozen=True, kw_only=True):
     lingering: int = 0
 
 
+class Trait(msgspec.Struct, frozen=True, order=True):
+    """A row with a stored value, or the content of one of its columns.
+
+    Attributes:
+        table: the row's table.
+        column: its position from 1, or 0 for the row itself.
+        content: as in the dump, but in lower case and without hyphens.
+    """
+
+    table: str
+    column: int = 0
+    content: str = ""
+
+
 class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
     """The acknowledged requests of one kind that named a stored value.
 
@@ -88,6 +102,9 @@ class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
         lost_values, duplicated_values: up to three values of each.
         tables, found_in: the tables that lack or duplicate values, and other tables that do have a
             lost value, such as a queue.
+        stored_in, varying_in: the tables that keep its values, and those of them in which
+            duplicates cannot be counted, because the number of rows varies.
+        backlog: what distinguishes all writes after the fault from the oldest ones, or None.
     """
 
     request: str
@@ -100,6 +117,9 @@ class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
     duplicated_values: list[str] = []
     tables: list[str] = []
     found_in: list[str] = []
+    stored_in: list[str] = []
+    varying_in: list[str] = []
+    backlog: Trait | None = None
 
 
 class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -108,6 +128,7 @@ class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         connections, app_exit_code, exited_processes, rejected_writes, has_stopped_listening,
             canceled_commits, writes: as in the fault's result.
+        interrupted_commits: by kind of request, the stored value whose commit got no response.
         settled_ns: when the wait for the requests ended with their recovery, or None. Later
             requests count only for ``writes``.
     """
@@ -119,6 +140,7 @@ class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
     rejected_writes: int = 0
     has_stopped_listening: bool = False
     canceled_commits: int = 0
+    interrupted_commits: dict[str, str] = {}
     settled_ns: int | None = None
     writes: list[CheckedWrites] = []
 

@@ -7,16 +7,16 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from orchestration.commands.drill import charts
+from orchestration.commands.drill import application_sentences, charts
 from orchestration.commands.drill import report as drill_report
 from orchestration.commands.drill import sentences as drill_sentences
 from orchestration.commands.drill.kinds import is_read
 from orchestration.commands.drill.summary import RequirementResult
 from orchestration.commands.rehearsal import records, results, sentences, write_sentences
-from orchestration.commands.rehearsal.records import APP_LOG, RehearsalRun
+from orchestration.commands.rehearsal.records import APP_LOG, CheckedWrites, RehearsalRun
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.config.limits import format_duration
-from orchestration.config.rehearsal import MEANINGS
+from orchestration.config.rehearsal import CRASHES, MEANINGS
 from orchestration.engines.interface.registry import find
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.installation import manual_folder
@@ -46,6 +46,10 @@ _METHOD: Final = (
     "long the database was down, so these times do not predict the downtime of your own cluster. "
     "A diagnosis follows from the application's connections and responses, not from its settings."
 )
+_NOT_REHEARSED: Final = (
+    "The application had one address, which led to the primary. Reads from replicas and a driver's "
+    "own list of hosts were not rehearsed. To test them, use `quorumeter drill` on your cluster."
+)
 
 
 def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
@@ -73,7 +77,7 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
         blocks=[*_blocks(run, summary, footnote)],
         details=[
             Terms(heading="Faults", terms={fault.fault: MEANINGS[fault.fault] for fault in faults}),
-            Prose(heading="Method", paragraphs=[_METHOD]),
+            Prose(heading="Method", paragraphs=[_METHOD, _NOT_REHEARSED]),
             _settings(run),
         ],
         footnote=footnote,
@@ -86,7 +90,9 @@ def _judgement(summary: RehearsalSummary) -> Judgement:
         fault.has_unexpected_loss or fault.is_unpermitted("app_lost") for fault in faults
     )
     if summary.verdict == "violated" and not has_lost:
-        return Judgement("Verdict", "duplicated writes", "bad")
+        has_duplicates = any(fault.is_unpermitted("app_duplicates") for fault in faults)
+        problem = "duplicated writes" if has_duplicates else "writes without a quorum"
+        return Judgement("Verdict", problem, "bad")
     is_broken = summary.verdict == "breached" and any(fault.has_failed for fault in faults)
     return Judgement("Verdict", *drill_report.STATUSES["broken" if is_broken else summary.verdict])
 
@@ -101,7 +107,7 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
                 verdict = "was not met" if test.result == "breached" else "could not be decided"
                 text = f"{code(test.text)} {verdict} ({_measured(test, fault)})."
                 yield Caution(text, mark=f"{fault.fault}:")
-        for warning in _limits(fault):
+        for warning in _limits(fault, summary.k):
             doubts[warning].append(fault.fault)
     for warning, names in doubts.items():
         yield warning._replace(mark=f"{', '.join(names)}:")
@@ -112,17 +118,23 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
             "Add a task that writes.",
         )
     elif kinds and not any(fault.writes for fault in summary.faults):
-        yield Caution("The application's writes were not checked.", write_sentences.HOW_TO_CHECK)
+        yield Caution(
+            "The application's writes were not checked, and retries were not tested.",
+            write_sentences.HOW_TO_CHECK,
+        )
+    if places := " ".join(write_sentences.places(summary.faults)):
+        yield Caution(places, mark="Checked:")
     if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
         page = code(str(manual_folder() / "reference" / "pools.md"))
         yield Caution(f"{page} has tested settings for common drivers.", mark="Fixes:")
 
 
-def _limits(fault: FaultResult) -> Iterator[Caution]:
+def _limits(fault: FaultResult, k: int) -> Iterator[Caution]:
     if fault.drill and not fault.has_failed:
-        yield from drill_sentences.warnings(fault.drill)
-    for writes in fault.writes:
-        yield from write_sentences.limits(writes)
+        yield from drill_sentences.warnings(fault.drill, is_users_address=False)
+    elif fault.application:
+        yield from application_sentences.unusual_redirects(fault.application)
+    yield from write_sentences.limits(fault, k)
 
 
 def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
@@ -138,12 +150,7 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
     for writes in fault.writes:
         yield from (finding._replace(mark=mark) for finding in write_sentences.findings(writes))
     if fault.canceled_commits:
-        yield Caution(
-            f"The application canceled {count(fault.canceled_commits, 'commit')} that waited for "
-            "the quorum. Such a commit becomes visible, although a failover can lose it.",
-            "Use a deadline that closes the connection instead.",
-            mark,
-        )
+        yield write_sentences.canceled_commits(fault)._replace(mark=mark)
     if fault.exempt_writes:
         yield Caution(
             f"The locustfile accepted {count(fault.exempt_writes, 'write')} with `catch_response` "
@@ -162,7 +169,7 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
         )
     if fault.outcome == "inconclusive":
         remedy = ""
-        if fault.unproven_writes:
+        if fault.unproven_writes and not fault.canceled_commits:
             remedy = "Let the rehearsal check them. If they store nothing, use `catch_response`."
         yield Caution(f"There is no result, because {series(fault.doubts)}.", remedy, mark)
 
@@ -195,24 +202,37 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iter
 
 
 def _writes_table(summary: RehearsalSummary) -> Table:
-    rows = [(fault.fault, writes) for fault in summary.faults for writes in fault.writes]
+    rows = [(fault, writes) for fault in summary.faults for writes in fault.writes]
 
     def column(heading: str, numbers: list[int | None]) -> Column:
-        return Column(heading, [ABSENT if number is None else f"{number:,}" for number in numbers])
+        return Column(
+            heading, ["not checked" if number is None else f"{number:,}" for number in numbers]
+        )
 
     return Table(
         heading="The application's writes",
         caption="A write met the fault if it ran during the fault, or in the second before it. "
-        "If few did, a loss can be missed.",
+        "If few did, a loss can be missed. Retries are tested by dropping the response to a "
+        "commit just before a crash.",
         columns=[
-            words("fault", [fault for fault, _ in rows], is_key=True),
+            words("fault", [fault.fault for fault, _ in rows], is_key=True),
             words("request", [literal(writes.request) for _, writes in rows]),
+            words(
+                "found in", [literal(", ".join(writes.stored_in)) or ABSENT for _, writes in rows]
+            ),
             column("acknowledged", [writes.acknowledged for _, writes in rows]),
             column("met the fault", [writes.met_fault for _, writes in rows]),
             column("lost", [writes.lost for _, writes in rows]),
-            column("stored twice", [writes.duplicates for _, writes in rows]),
+            column("stored twice", [fault.duplicates_of(writes) for fault, writes in rows]),
+            words("retries", [_retries(fault, writes) for fault, writes in rows]),
         ],
     )
+
+
+def _retries(fault: FaultResult, writes: CheckedWrites) -> str:
+    if fault.fault not in CRASHES:
+        return ABSENT
+    return "not tested" if fault.duplicates_of(writes) is None else "tested"
 
 
 def _settings(run: RehearsalRun) -> ClusterInfo:
@@ -249,7 +269,7 @@ def _cases(run: RehearsalRun, fault: FaultResult) -> Iterator[junit.Case]:
         text="\n".join(plain(str(finding)) for finding in _findings(run, fault)),
     )
     if fault.writes:
-        yield _case_of_writes(fault)
+        yield _case_of_writes(fault, run.manifest.plan.k)
     for test in fault.requirements:
         yield junit.Case(
             fault.fault,
@@ -260,17 +280,14 @@ def _cases(run: RehearsalRun, fault: FaultResult) -> Iterator[junit.Case]:
         )
 
 
-def _case_of_writes(fault: FaultResult) -> junit.Case:
+def _case_of_writes(fault: FaultResult, k: int) -> junit.Case:
     problem: junit.Fault | None = None
     if fault.has_unexpected_writes:
         problem = "failure"
-    elif any(writes.obstacle for writes in fault.writes):
+    elif None in (fault.app_lost, fault.app_duplicates):
         problem = "skipped"
-    cautions = [
-        caution
-        for writes in fault.writes
-        for caution in (*write_sentences.findings(writes), *write_sentences.limits(writes))
-    ]
+    cautions = [caution for writes in fault.writes for caution in write_sentences.findings(writes)]
+    cautions += write_sentences.limits(fault, k)
     return junit.Case(
         fault.fault,
         "stores each of the application's writes once",

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval, Result, compare_with_limit, worst
 from orchestration.commands.drill import results as drill_results
+from orchestration.commands.drill.baseline import MIN_GAP_NS
 from orchestration.commands.drill.kinds import is_read, is_write, without_ids
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round, rounded_s
 from orchestration.commands.drill.recovery import is_inside
@@ -25,7 +26,7 @@ from orchestration.commands.rehearsal.summary import (
     Reads,
     RehearsalSummary,
 )
-from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault
+from orchestration.config.rehearsal import CRASHES, FAILOVERS, WRITE_QUANTITIES, Fault
 from orchestration.config.requirements import Requirement
 from orchestration.load.contract.request_log import Line, Response, Waiting
 from orchestration.text import count
@@ -93,8 +94,7 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
         downtime_s=outage.downtime_s if outage else 0.0,
         lost=drill.lost,
         app_exit_code=record.app_exit_code,
-        app_lost=_total(kind.lost for kind in record.writes),
-        app_duplicates=_total(kind.duplicates for kind in record.writes),
+        untested_retries=_untested_retries(fault, record, run.manifest.plan.k),
         writes=record.writes,
         exited_processes=record.exited_processes if record.app_exit_code is None else [],
         rejected_writes=record.rejected_writes,
@@ -103,12 +103,21 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
         connections=record.connections,
         drill=drill,
     )
+    result = replace(
+        result,
+        app_lost=_total(result.write_counts("app_lost")),
+        app_duplicates=_total(result.write_counts("app_duplicates")),
+    )
     if outage:
         start_ns, end_ns = round(outage.start_s * NS_PER_S), round(outage.end_s * NS_PER_S)
         result = replace(result, waited_s=round(drill.duration_s - outage.end_s, 3))
         has_spare_follower = run.manifest.clusters[0].followers > run.manifest.plan.k
         if fault != "one-standby" or not has_spare_follower:
             result = _with_early_writes(result, drill_run, start_ns, end_ns)
+            if fault not in FAILOVERS and result.canceled_commits:
+                result = _with_canceled_writes(
+                    result, drill_run, start_ns, run.manifest.plan.fault_s
+                )
         if fault not in FAILOVERS:
             reads, after_s = judge_reads(writes.judged_requests(drill_run), start_ns, end_ns)
             result = replace(result, reads=reads, reads_stopped_after_s=after_s)
@@ -123,9 +132,17 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
     )
 
 
-def _total(counts: Iterable[int | None]) -> int | None:
-    known = [number for number in counts if number is not None]
-    return sum(known) if known else None
+def _total(counts: Sequence[int | None]) -> int | None:
+    total = sum(filter(None, counts))
+    return total if total or (counts and None not in counts) else None
+
+
+def _untested_retries(fault: Fault, record: FaultRecord, k: int) -> list[str]:
+    """Without a quorum, the commit may have been lost, and then its retry does no harm."""
+    if fault not in CRASHES:
+        return []
+    tested = record.interrupted_commits if k else {}
+    return [kind.request for kind in record.writes if kind.request not in tested]
 
 
 def _with_early_writes(
@@ -147,6 +164,31 @@ def _with_early_writes(
     return replace(result, unproven_writes=len(early) - exempt, exempt_writes=exempt)
 
 
+def _with_canceled_writes(
+    result: FaultResult, run: DrillRun, start_ns: int, fault_s: float
+) -> FaultResult:
+    """After canceled commits, no write that succeeded without the quorum is excused.
+
+    The search finds such a write, but only because this fault spared the leader.
+    """
+    end_ns = (run.trigger_ns() or start_ns) + fault_s * NS_PER_S
+    early = [
+        success
+        for success in writes.successes(run)
+        if start_ns < success.start_ns
+        and start_ns + MIN_GAP_NS < success.end_ns < end_ns
+        and (is_write(success.name) or success.stored)
+    ]
+    # A request without a stored value may be a search.
+    named = sum(bool(write.stored) for write in early)
+    return replace(
+        result,
+        unprotected_writes=min(named, result.canceled_commits),
+        unproven_writes=len(early) - named,
+        exempt_writes=0,
+    )
+
+
 def _doubts(result: FaultResult, record: FaultRecord) -> Iterator[str]:
     """Yield clauses that can follow "because"."""
     if result.unproven_writes:
@@ -156,6 +198,8 @@ def _doubts(result: FaultResult, record: FaultRecord) -> Iterator[str]:
         yield "no connection was open when the host went silent"
     if any(kind.obstacle == "not-searched" for kind in result.writes):
         yield "the application's writes were not checked"
+    if any(kind.backlog for kind in result.writes):
+        yield "the application may have stopped processing the work that it accepts"
 
 
 def _outcome(result: FaultResult) -> Outcome:
@@ -183,8 +227,7 @@ def _tests(
 
 def _test_writes(result: FaultResult, requirement: Requirement) -> RequirementResult:
     test = RequirementResult(text=requirement.text, quantity=requirement.quantity)
-    is_about_loss = requirement.quantity == "app_lost"
-    counts = [kind.lost if is_about_loss else kind.duplicates for kind in result.writes]
+    counts = result.write_counts(requirement.quantity)
     if (value := _total(counts)) is None:
         return test
     is_partial = None in counts
@@ -227,7 +270,7 @@ def judge_reads(lines: Iterable[Line], start_ns: int, end_ns: int) -> tuple[Read
     stops_ns = [
         line.start_ns
         for line in troubled
-        if line.start_ns > worked_ns.get(without_ids(line.name), 0)
+        if line.error != writes.UNKNOWN and line.start_ns > worked_ns.get(without_ids(line.name), 0)
     ]
     if stops_ns:
         return "stopped", rounded_s(max(min(stops_ns) - start_ns, 0))

@@ -11,41 +11,77 @@ a whole word within its first 15, and Python looks only at the words that occur 
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from typing import Final
+from functools import lru_cache
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
+
+from orchestration.commands.rehearsal.records import Trait
 
 MIN_CORE: Final = 16
 _WORD_BYTES: Final = 8
 _HASH_BITS: Final = 22
 _HASH_FACTOR: Final = np.uint64(0x9E3779B97F4A7C15)
+# A row that is not a statement has tabs between its cells.
+_INSERTED_ROW: Final = re.compile(rb"(?:insert into .+? values )?\((.*)\);")
+_INSERTED_CELL: Final = re.compile(rb"'(?:[^'\\]+|\\.)*+'|[^,]+")
+# A cell that can be the state of a job: NULL, a flag or a few words, but no time, ID or counter.
+_STATE: Final = re.compile(rb"\\n|(0x0)?\d|[a-z_' ]{0,32}")
 
 Found = dict[str, Counter[str]]
 """By table, how many of its rows contain each value."""
+Traits = dict[str, set[Trait]]
+
+
+class Findings(NamedTuple):
+    rows: Found
+    traits: Traits
 
 
 def core_of(value: str) -> bytes:
     return max(re.findall(rb"[a-z0-9]+", _plain(value.encode())), key=len, default=b"")
 
 
-def search(values: Collection[str], dump: Iterable[tuple[str, bytes]]) -> Found:
+def search(values: Collection[str], dump: Iterable[tuple[str, bytes]]) -> Findings:
     """The cores of the values must be distinct, and at least `MIN_CORE` long."""
     by_form = {form: value for value in values for form in _forms(value)}
     finder = _Finder(by_form)
     found: Found = defaultdict(Counter)
+    traits: Traits = {value: set() for value in values}
     for table, block in dump:
-        rows = _plain(block)
-        matches = {(by_form[form], rows.rfind(b"\n", 0, at)) for form, at in finder.find(rows)}
-        if matches:
-            found[table].update(value for value, _row in matches)
-    return dict(found)
+        rows = _plain(block) + b"\n"
+        matches = {(by_form[form], rows.rfind(b"\n", 0, at) + 1) for form, at in finder.find(rows)}
+        for value, start in matches:
+            found[table][value] += 1
+            traits[value].update(
+                _traits(table, rows[start : rows.index(b"\n", start)].rstrip(b"\r"))
+            )
+    return Findings(dict(found), traits)
+
+
+def values_in(data: bytes, values: Collection[str]) -> set[str]:
+    """Return those of a few values that occur in a message or a log, as text or in binary."""
+    if not values:
+        return set()
+    text = _plain(data) + data.hex().encode()
+    return {value for value in values if any(form in text for form in _forms(value))}
+
+
+def _traits(table: str, row: bytes) -> Iterator[Trait]:
+    yield Trait(table)
+    statement = _INSERTED_ROW.fullmatch(row)
+    cells = _INSERTED_CELL.findall(statement[1]) if statement else row.split(b"\t")
+    for column, cell in enumerate(cells, 1):
+        if _STATE.fullmatch(cell):
+            yield Trait(table, column, "null" if cell == rb"\n" else cell.decode())
 
 
 def _plain(text: bytes) -> bytes:
     return text.lower().replace(b"-", b"")
 
 
+@lru_cache(maxsize=1024)
 def _forms(value: str) -> tuple[bytes, bytes]:
     return core_of(value), value.encode().hex().encode()
 

@@ -78,7 +78,7 @@ def _duration(app: ApplicationResult) -> str:
     most_s = app.downtime_at_most_s
     if most_s == 0:
         return "none"
-    if most_s is not None and not (app.downtime_s or app.errors):
+    if most_s is not None and not (app.downtime_s or app.errors or app.unknown_responses):
         return f"none seen (at most {seconds(most_s)})"
     is_one_gap = app.kinds[0].is_frequent and not any(kind.relapses for kind in app.kinds)
     if most_s is None or not app.kinds[0].downtime_s or not is_one_gap:

@@ -38,7 +38,10 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
         reads_stopped_after_s: how long after the start of that outage they stopped.
         lost, requirements: as for a drill.
         app_exit_code: None unless the application exited.
-        app_lost, app_duplicates: the sums over ``writes``, or None if none could be counted.
+        app_lost, app_duplicates: the sums over ``writes``. Each is None instead of 0 if a check
+            was not possible, which for duplicates includes untested retries.
+        untested_retries: in a crash of the primary, the kinds in ``writes`` for which no
+            replicated commit lost its response.
         writes: one per kind of request that names stored values.
         waited_s: for how long the application was watched after the outage.
         exited_processes: the command lines of processes that exited and were not replaced.
@@ -47,6 +50,8 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
             to the new primary.
         canceled_commits: on PostgreSQL, the commits that were canceled while they waited for the
             quorum.
+        unprotected_writes: the writes with a stored value that were acknowledged without a quorum,
+            but at most ``canceled_commits``.
         unproven_writes, exempt_writes: the writes that were acknowledged while the database could
             not commit, and were not searched for: without and with ``catch_response``.
         doubts: the reasons for an inconclusive outcome, in words.
@@ -65,11 +70,13 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
     app_lost: int | None = None
     app_duplicates: int | None = None
     writes: list[CheckedWrites] = []
+    untested_retries: list[str] = []
     waited_s: float | None = None
     exited_processes: list[str] = []
     rejected_writes: int = 0
     has_stopped_listening: bool = False
     canceled_commits: int = 0
+    unprotected_writes: int = 0
     unproven_writes: int = 0
     exempt_writes: int = 0
     doubts: list[str] = []
@@ -107,7 +114,30 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_unexpected_writes(self) -> bool:
-        return self.is_unpermitted("app_lost") or self.is_unpermitted("app_duplicates")
+        return (
+            self.is_unpermitted("app_lost")
+            or self.is_unpermitted("app_duplicates")
+            or self.unprotected_writes > 0
+        )
+
+    def duplicates_of(self, kind: CheckedWrites) -> int | None:
+        """Without a retry, finding no duplicate shows nothing."""
+        is_untested = kind.request in self.untested_retries and not kind.duplicates
+        return None if is_untested else kind.duplicates
+
+    def write_counts(self, quantity: str) -> list[int | None]:
+        """The parts of ``app_lost`` or ``app_duplicates``. None is a check that was not made."""
+        counts: list[int | None] = []
+        for kind in self.writes:
+            if quantity == "app_lost":
+                counts.append(kind.lost)
+                is_partial = kind.backlog is not None
+            else:
+                counts.append(self.duplicates_of(kind))
+                is_partial = bool(kind.varying_in)
+            if is_partial:
+                counts.append(None)
+        return counts
 
     @property
     def application(self) -> ApplicationResult | None:
@@ -119,8 +149,8 @@ class RehearsalSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         run, sentence, result, status: as for a drill.
-        verdict: ``violated`` if writes were lost or duplicated, and ``breached`` if the application
-            did not recover, or a requirement was not met.
+        verdict: ``violated`` if writes were lost, duplicated or unprotected, and ``breached`` if
+            the application did not recover, or a requirement was not met.
         engine, followers, k: of the local cluster.
         app, workload, users, fault_s: as in the manifest's ``plan``.
         faults: one per planned fault.

@@ -11,6 +11,7 @@ from orchestration.commands.drill.application import LONGEST_SETUP_NS, Applicati
 from orchestration.commands.drill.kinds import is_write, without_ids
 from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
+from orchestration.commands.rehearsal.commits import Commits
 from orchestration.commands.rehearsal.faults import Deployment
 from orchestration.commands.rehearsal.records import (
     LINGER_S,
@@ -19,8 +20,9 @@ from orchestration.commands.rehearsal.records import (
     RehearsalPlan,
 )
 from orchestration.commands.rehearsal.signs import Signs
-from orchestration.commands.rehearsal.writes import has_controls
+from orchestration.commands.rehearsal.writes import has_controls, recurring_kinds
 from orchestration.config.rehearsal import CRASHES, Fault
+from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.load.contract.request_log import Response
 from orchestration.runner.application import ApplicationError, RunningApplication
@@ -33,6 +35,8 @@ MAX_BASELINE_FAILURES: Final = 5
 # A login takes at most this many requests and responses.
 LOGIN_EXCHANGES: Final = 4
 QUERY_TIMEOUT_S: Final = 10.0
+# The first request waits meanwhile, which can add this much to the application's downtime.
+FURTHER_COMMITS_S: Final = 1.0
 # How much longer the baseline can take if writes that name values are slow or rare.
 CONTROLS_TIMEOUT_S: Final = 15.0
 
@@ -116,8 +120,28 @@ class Watch:
                     + self.app.last_lines()
                 )
 
+    def _await_commits(self) -> dict[str, str]:
+        """Drop the response to one commit of each kind of request, and return their values."""
+        if not (kinds := recurring_kinds(self.run)):
+            return {}
+        address, wait = self.deployment.address, self.monitor.wait
+        transaction_end = find(self.run.manifest.plan.engine).transaction_end
+        with self.load.announcing_values() as new_values:
+            commits = Commits(new_values, self.deployment.servers.end_of_log, transaction_end)
+            address.cut_commits(commits)
+            try:
+                # After the rarest kind, the others are the most likely to come in time.
+                for wanted in (kinds[:1], kinds):
+                    commits.wanted = wanted
+                    wait(lambda: bool(commits.found), QUERY_TIMEOUT_S)
+                if self.plan.k:  # otherwise, the pause could let the followers catch up
+                    wait(lambda: len(commits.found) == len(kinds), FURTHER_COMMITS_S)
+            finally:
+                address.cut_commits(None)
+        return commits.found
+
     def _await_query(self) -> None:
-        """Return while the application waits for a response that it will never get."""
+        """Return while the application waits for a response that it will never get, of any kind."""
         address = self.deployment.address
         # If each connection serves only one query, that can look like a part of its login.
         for exchanges in (LOGIN_EXCHANGES, 0):
@@ -128,7 +152,9 @@ class Watch:
     def _go_through(self, fault: Fault, commands_at_start: Mapping[int, str]) -> FaultRecord:
         address, monitor = self.deployment.address, self.monitor
         signs = Signs(self.deployment, self.app, commands_at_start, self.plan.settle_s)
+        interrupted = {}
         if fault in CRASHES:
+            interrupted = self._await_commits()
             self._await_query()
         self._check_is_running()  # the waits since the baseline can take half a minute
         before = address.open_connections()
@@ -157,6 +183,7 @@ class Watch:
             rejected_writes=signs.rejected_writes,
             has_stopped_listening=signs.has_stopped_listening,
             canceled_commits=self.deployment.servers.canceled_commits(),
+            interrupted_commits=interrupted,
             settled_ns=self.load.settled_ns,
         )
 

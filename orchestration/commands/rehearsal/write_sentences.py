@@ -1,5 +1,6 @@
 """What the check of the application's writes has shown, in words."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -26,28 +27,58 @@ _OBSTACLES: Final[Mapping[Obstacle, Caution]] = {
     ),
     "not-searched": Caution("the search of the database did not finish"),
 }
+_NO_COMMIT: Final = Caution(
+    "no response to one of its commits was dropped",
+    "Raise `--users`, or rehearse with a stored value in only this request.",
+)
+_NO_QUORUM: Final = Caution("with k=0 a commit need not survive the crash", "Use `--k 1` for that.")
 
 
 def headline(faults: Sequence[FaultResult]) -> str:
-    """Empty unless writes were lost or duplicated."""
+    """Empty unless writes were lost, duplicated or unprotected."""
     findings = []
     if lost := sum(fault.app_lost or 0 for fault in faults):
         findings.append(f"lost {count(lost, 'acknowledged write')}")
     if duplicates := sum(fault.app_duplicates or 0 for fault in faults):
         findings.append(f"stored {count(duplicates, 'write')} twice")
+    if unprotected := sum(fault.unprotected_writes for fault in faults):
+        findings.append(f"acknowledged {count(unprotected, 'write')} without a quorum")
     return f"The application {series(findings)}." if findings else ""
 
 
 def outcome(result: FaultResult) -> str:
-    """Return "110 of 181 lost", "3 of 229 stored twice", "all 198 stored" or "not checked"."""
-    if result.app_lost is None:
+    """Return "110 of 181 lost", "all 198 stored" or "198 found; retries not tested"."""
+    if not (checked := [writes for writes in result.writes if not writes.obstacle]):
         return "not checked"
-    total = sum(writes.acknowledged for writes in result.writes if not writes.obstacle)
-    counts = {"lost": result.app_lost, "stored twice": result.app_duplicates}
+    total = sum(writes.acknowledged for writes in checked)
+    counts = {
+        "lost": result.app_lost,
+        "stored twice": result.app_duplicates,
+        "without a quorum": result.unprotected_writes,
+    }
     findings = [f"{number:,} of {total:,} {fate}" for fate, number in counts.items() if number]
-    if any(writes.obstacle for writes in result.writes):
-        return f"{', '.join(findings) or f'{total:,} stored'}; others not checked"
-    return ", ".join(findings) or f"all {total:,} stored"
+    gaps = []
+    if any(writes.backlog for writes in checked):
+        gaps.append("some look unfinished")
+    if any(writes.duplicates is None for writes in checked):
+        gaps.append("duplicates not checked")
+    elif any(result.duplicates_of(writes) is None for writes in checked):
+        gaps.append("retries not tested")
+    if len(checked) < len(result.writes):
+        gaps.append("others not checked")
+    if not findings and not gaps:
+        return f"all {total:,} stored"
+    return "; ".join([", ".join(findings) or f"{total:,} found", *gaps])
+
+
+def places(faults: Sequence[FaultResult]) -> Iterator[str]:
+    tables = defaultdict[str, set[str]](set)
+    for fault in faults:
+        for writes in fault.writes:
+            tables[writes.request].update(writes.stored_in)
+    for request, names in tables.items():
+        if names:
+            yield f"The values of {code(request)} were found in {series(map(code, sorted(names)))}."
 
 
 def findings(writes: CheckedWrites) -> Iterator[Caution]:
@@ -66,18 +97,50 @@ def findings(writes: CheckedWrites) -> Iterator[Caution]:
         )
     if writes.duplicates:
         yield Caution(
-            f"{writes.duplicates:,} of {total} reached {tables} twice, such as "
+            f"{writes.duplicates:,} {code(writes.request)} reached {tables} twice, such as "
             f"{series(map(code, writes.duplicated_values))}.",
             "A commit can succeed although its connection fails, so a retry needs a unique key.",
         )
-
-
-def limits(writes: CheckedWrites) -> Iterator[Caution]:
-    name = code(writes.request)
-    if writes.obstacle:
-        reason = _OBSTACLES[writes.obstacle]
+    if trait := writes.backlog:
+        sign = f"a row in {code(trait.table)}"
+        if trait.column:
+            content = code(trait.content) if trait.content else "an empty text"
+            sign = f"{content} in column {trait.column} of {code(trait.table)}"
         yield Caution(
-            f"The writes of {name} cannot be checked, because {reason.cause}.", reason.remedy
+            f"Every {code(writes.request)} after the fault still has {sign}, unlike the oldest.",
+            "If that marks unfinished work, check its worker, or raise `--timeout`.",
         )
-    elif writes.duplicates is None:
-        yield Caution(f"Duplicates of {name} cannot be counted, because its number of rows varies.")
+
+
+def canceled_commits(result: FaultResult) -> Caution:
+    acknowledged = ""
+    if result.unprotected_writes:
+        acknowledged = f", and acknowledged {count(result.unprotected_writes, 'write')} meanwhile"
+    return Caution(
+        f"The application canceled {count(result.canceled_commits, 'commit')} that waited for the "
+        f"quorum{acknowledged}. Such a commit becomes visible, although a failover can lose it.",
+        "Use a deadline that closes the connection instead.",
+    )
+
+
+def limits(result: FaultResult, k: int) -> Iterator[Caution]:
+    """Yield each check that was not possible."""
+    for writes in result.writes:
+        name = code(writes.request)
+        if writes.obstacle:
+            reason = _OBSTACLES[writes.obstacle]
+            yield Caution(
+                f"The writes of {name} cannot be checked, because {reason.cause}.", reason.remedy
+            )
+        elif writes.varying_in or writes.duplicates is None:
+            tables = series(map(code, writes.varying_in)) or "the database"
+            yield Caution(
+                f"Duplicates of {name} cannot be counted in {tables}, because its number of rows "
+                "there varies.",
+                "Let each request store its value in the same number of rows.",
+            )
+        elif result.duplicates_of(writes) is None:
+            reason = _NO_COMMIT if k else _NO_QUORUM
+            yield Caution(
+                f"Retries of {name} were not tested, because {reason.cause}.", reason.remedy
+            )

@@ -17,13 +17,12 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from orchestration.commands.drill.baseline import REDIRECTED
 from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
 from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.task_exceptions import attribute_exceptions
-from orchestration.commands.rehearsal.records import CheckedWrites, Obstacle
-from orchestration.commands.rehearsal.search import MIN_CORE, Found, core_of, search
+from orchestration.commands.rehearsal.records import CheckedWrites, Obstacle, Trait
+from orchestration.commands.rehearsal.search import MIN_CORE, Found, Traits, core_of, search
 from orchestration.load.contract.request_log import Line, Response
 
 MIN_CONTROLS: Final = 5
@@ -31,16 +30,18 @@ MIN_CONTROLS: Final = 5
 REORDERING_NS: Final = NS_PER_S
 MAX_EXAMPLES: Final = 3
 SEARCH_EVERY_S: Final = 1.0
+# In place of the error of a response that may or may not have worked.
+UNKNOWN: Final = "(unknown)"
 
 
 class _Place(NamedTuple):
-    """A table that keeps the values of one kind of request; without a name, the whole database.
+    """A table that keeps the values of one kind of request, or several that share them.
 
     Attributes:
         usual_rows: how many rows each control has there; None if that varies.
     """
 
-    table: str
+    tables: tuple[str, ...]
     rows: Counter[str]
     usual_rows: int | None
 
@@ -52,14 +53,20 @@ class _Place(NamedTuple):
 
 
 def judged_requests(run: DrillRun) -> Iterator[Line]:
-    """Yield the log. Each response is named after its kind, and has an error if it is a failure."""
+    """Yield the log. Each response is named after its kind, and only a success has no error."""
     kinds = Kinds(run.requests())
     recovery = Recovery(kinds, [], run.trigger_ns(), run.manifest.plan.settle_s)
+    # An error page passes for a title until it is repeated, so this takes two passes.
+    unusual = {
+        (kinds.kind_of(line.name), line.redirect)
+        for line in attribute_exceptions(run.requests())
+        if recovery.add(line) == "unknown" and isinstance(line, Response)
+    }
     for line in attribute_exceptions(run.requests()):
-        has_failed = recovery.add(line)
         if isinstance(line, Response):
-            error = (line.error or REDIRECTED) if has_failed else ""
-            yield replace(line, name=kinds.kind_of(line.name), error=error)
+            kind = kinds.kind_of(line.name)
+            is_unknown = (kind, line.redirect) in unusual and not (line.error or line.is_approved)
+            yield replace(line, name=kind, error=UNKNOWN if is_unknown else line.error)
         else:
             yield line
 
@@ -72,6 +79,14 @@ def successes(run: DrillRun) -> Iterator[Response]:
 def has_controls(run: DrillRun) -> bool:
     """Whether the baseline so far is long enough for each kind of request that names values."""
     return all(map(_are_enough, _named_writes(run).values()))
+
+
+def recurring_kinds(run: DrillRun) -> list[str]:
+    """Return the kinds of request whose tasks name values that can be found, the rarest first."""
+    by_kind = _named_writes(run)
+    obstacles = find_obstacles(by_kind)
+    kinds = [kind for kind in by_kind if kind not in obstacles and not by_kind[kind][-1].is_setup]
+    return sorted(kinds, key=lambda kind: len(by_kind[kind]))
 
 
 def _named_writes(run: DrillRun) -> dict[str, list[Response]]:
@@ -93,22 +108,42 @@ def before_search(run: DrillRun) -> list[CheckedWrites]:
 
 
 def check(
-    run: DrillRun, dump: Callable[[], Iterable[tuple[str, bytes]]], timeout_s: float
+    run: DrillRun,
+    dump: Callable[[], Iterable[tuple[str, bytes]]],
+    timeout_s: float,
+    interrupted: Mapping[str, str],
 ) -> list[CheckedWrites]:
-    """Search the database until no value is missing, because a queue may store it later."""
+    """Search the database until no work is outstanding, because a queue may do it later."""
     (fault,) = run.events(Round)
     by_kind = _named_writes(run)
     obstacles = find_obstacles(by_kind)
-    values = [write.stored for kind in by_kind.keys() - obstacles for write in by_kind[kind]]
+    values = {write.stored for kind in by_kind.keys() - obstacles for write in by_kind[kind]}
+    values |= {interrupted[kind] for kind in interrupted.keys() - obstacles}
     deadline_s = time.monotonic() + timeout_s
     while True:
-        found = search(values, dump()) if values else {}
-        results = [
-            judge(writes, found, fault, obstacles.get(kind)) for kind, writes in by_kind.items()
-        ]
-        if not any(result.lost for result in results) or time.monotonic() > deadline_s:
+        found, traits = search(values, dump() if values else ())
+        results = []
+        for kind, writes in by_kind.items():
+            result = judge(writes, found, fault, obstacles.get(kind), interrupted.get(kind))
+            if result.lost == 0:
+                result = replace(result, backlog=find_backlog(writes, traits, fault))
+            results.append(result)
+        is_complete = not any(result.lost or result.backlog for result in results)
+        if is_complete or time.monotonic() > deadline_s:
             return results
         time.sleep(SEARCH_EVERY_S)
+
+
+def find_backlog(writes: Sequence[Response], traits: Traits, fault: Round) -> Trait | None:
+    """Return what all writes after the fault have and the oldest do not, such as "pending"."""
+    before = [write for write in writes if write.end_ns < fault.start_ns]
+    # A worker that stopped in the fault may not have reached the newer ones.
+    oldest = before[: max(len(before) // 4, MIN_CONTROLS)]
+    after = [traits[write.stored] for write in writes if write.start_ns > fault.end_ns]
+    if len(after) < MIN_CONTROLS:
+        return None
+    new = set.intersection(*after).difference(*(traits[write.stored] for write in oldest))
+    return min(new, default=None)
 
 
 def find_obstacles(by_kind: Mapping[str, Sequence[Response]]) -> dict[str, Obstacle]:
@@ -118,7 +153,7 @@ def find_obstacles(by_kind: Mapping[str, Sequence[Response]]) -> dict[str, Obsta
     # A core can occur anywhere in another value, as that of "2-x" does in "12-x".
     values = (write.stored.replace("\n", " ") for writes in by_kind.values() for write in writes)
     long_cores = {core.decode() for core, _ in cores if len(core) >= MIN_CORE}
-    rows = search(long_cores, [("", "\n".join(values).encode())]).get("", Counter())
+    rows = search(long_cores, [("", "\n".join(values).encode())]).rows.get("", Counter())
     for core, kind in cores:
         if rows[core.decode()] > 1:
             obstacles.setdefault(kind, "repeated")
@@ -126,9 +161,18 @@ def find_obstacles(by_kind: Mapping[str, Sequence[Response]]) -> dict[str, Obsta
 
 
 def judge(
-    writes: Sequence[Response], found: Found, fault: Round, obstacle: Obstacle | None = None
+    writes: Sequence[Response],
+    found: Found,
+    fault: Round,
+    obstacle: Obstacle | None = None,
+    interrupted: str | None = None,
 ) -> CheckedWrites:
-    """Judge the acknowledged requests of one kind, which are in the order in which they ended."""
+    """Judge the acknowledged requests of one kind, which are in the order in which they ended.
+
+    Args:
+        interrupted: the value whose commit got no response. A retry may have duplicated it even
+            if its request failed.
+    """
     result = CheckedWrites(
         request=writes[0].name,
         acknowledged=len(writes),
@@ -141,46 +185,52 @@ def judge(
     if obstacle:
         return result
     before = [write for write in writes if write.end_ns < fault.start_ns]
-    if not (places := _places(before, found)):
+    if not (places := _places(writes, before, found)):
         return replace(result, obstacle="not-kept" if _are_enough(before) else "too-few")
     values = [write.stored for write in writes]
     lost = [value for value in values if any(place.is_lost(value) for place in places)]
+    if interrupted and interrupted not in values:
+        values.append(interrupted)
     duplicated = [value for value in values if any(place.is_duplicate(value) for place in places)]
-    can_count = any(place.usual_rows for place in places)
+    stored_in = [table for place in places for table in place.tables]
+    varying_in = [table for place in places if not place.usual_rows for table in place.tables]
     return replace(
         result,
         lost=len(lost),
-        duplicates=len(duplicated) if can_count else None,
+        duplicates=len(duplicated) if duplicated or not varying_in else None,
         lost_values=lost[:MAX_EXAMPLES],
         duplicated_values=duplicated[:MAX_EXAMPLES],
+        stored_in=stored_in,
+        varying_in=varying_in,
         tables=[
-            place.table
+            table
             for place in places
-            if place.table
-            and any(place.is_lost(value) or place.is_duplicate(value) for value in values)
+            if any(map(place.is_lost, lost)) or any(map(place.is_duplicate, duplicated))
+            for table in place.tables
         ],
         found_in=[
-            table
-            for table in sorted(found.keys() - {place.table for place in places})
-            if any(map(found[table].get, lost))
+            table for table in sorted(found.keys() - stored_in) if any(map(found[table].get, lost))
         ],
     )
 
 
-def _places(before: Sequence[Response], found: Found) -> list[_Place]:
+def _places(writes: Sequence[Response], before: Sequence[Response], found: Found) -> list[_Place]:
     """If no table has all controls, they may be spread over several."""
-    places = [_place(table, rows, before) for table, rows in sorted(found.items())]
+    places = [_place((table,), found, before) for table in sorted(found)]
     if not any(places):
-        places = [_place("", sum(found.values(), Counter()), before)]
+        values = [write.stored for write in writes]
+        shared = tuple(table for table in sorted(found) if any(map(found[table].get, values)))
+        places = [_place(shared, found, before)]
     return [place for place in places if place]
 
 
-def _place(table: str, rows: Counter[str], before: Sequence[Response]) -> _Place | None:
+def _place(tables: tuple[str, ...], found: Found, before: Sequence[Response]) -> _Place | None:
+    rows = sum((found[table] for table in tables), Counter[str]())
     controls = _older_than_last(before, [write for write in before if rows[write.stored]])
     counts = {rows[write.stored] for write in controls}
     if len(controls) < MIN_CONTROLS or 0 in counts:
         return None
-    return _Place(table, rows, counts.pop() if len(counts) == 1 else None)
+    return _Place(tables, rows, counts.pop() if len(counts) == 1 else None)
 
 
 def _older_than_last(writes: Sequence[Response], others: Sequence[Response]) -> list[Response]:

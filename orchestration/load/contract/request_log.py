@@ -11,6 +11,8 @@ ORIGIN_VARIABLE: Final = "QUORUMETER_LOG_ORIGIN_NS"
 FILE_NAME: Final = "requests.jsonl"
 # While this file exists beside the log, Locust makes up for the requests of users that wait.
 STEADY_DEMAND_FILE: Final = "steady-demand"
+# While this file exists, Locust appends a `SentValue` to it before each request that names one.
+SENT_VALUES_FILE: Final = "sent-values.jsonl"
 # An exception in a task is recorded as a failed request of this name.
 TASK_EXCEPTIONS: Final = "(task exceptions)"
 # The key in Locust's ``context`` with which a request names a value that it stores.
@@ -31,6 +33,7 @@ class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="r
         redirect: the path and parameter names to which the request was last redirected.
         is_setup: whether it was sent from ``on_start`` or ``on_stop``.
         is_checked: whether the locustfile used ``catch_response``.
+        is_approved: whether it also called ``success()``.
         stored: the value that its ``context`` names as stored.
     """
 
@@ -43,6 +46,12 @@ class Response(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, tag="r
     is_setup: bool = False
     is_checked: bool = False
     stored: str = ""
+    is_approved: bool = False
+
+
+class SentValue(msgspec.Struct, frozen=True):
+    name: str
+    stored: str
 
 
 class Waiting(msgspec.Struct, frozen=True, tag="waiting"):

@@ -24,7 +24,13 @@ from orchestration.load.integration.options import plan_from
 from orchestration.load.integration.request_logger import RequestLogger
 from orchestration.load.integration.source_lines import describe, location
 from orchestration.load.integration.task_hooks import EvenDispatcher, ScheduledUsers
-from orchestration.load.measuring.observer import Observer, error_code, request_name, track_requests
+from orchestration.load.measuring.observer import (
+    Observer,
+    before_request,
+    error_code,
+    request_name,
+    track_requests,
+)
 from orchestration.load.measuring.task_observer import TaskObserver
 from orchestration.load.measuring.task_schedule import TaskSchedule
 
@@ -86,6 +92,7 @@ class ObserverHooks:
         if origin_ns := os.environ.pop(ORIGIN_VARIABLE, ""):
             folder = Path(self._settings["results_dir"])
             self._logger = RequestLogger(folder, int(origin_ns), self._environment.runner.quit)
+            before_request.append(self._logger.announce)
         gc.collect()
 
     def _on_test_start(self, **_: object) -> None:

@@ -19,10 +19,12 @@ from orchestration.load.contract.request_log import (
     FILE_NAME,
     MAX_STORED_CHARACTERS,
     OVERDUE_NS,
+    SENT_VALUES_FILE,
     STEADY_DEMAND_FILE,
     STORED_KEY,
     Line,
     Response,
+    SentValue,
     Waiting,
     clock_ns,
 )
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 
 TICK_S = 0.25
 REDIRECTS = (301, 302, 303, 307, 308)
+# Values are not logged, so "?status=error" would otherwise look like "?status=saved".
 _FAILURE = re.compile("error|fail", re.IGNORECASE)
 _END_OF_CHECK = {
     clients.ResponseContextManager.__exit__.__code__,
@@ -55,6 +58,7 @@ class RequestLogger:
         self._origin_ns = origin_ns
         self._users: Collection[Any] | None = None
         self._started_users = 0
+        self._sent_values = folder / SENT_VALUES_FILE
         self._demand_flag = folder / STEADY_DEMAND_FILE
         self._demand: SteadyDemand | None = None
         # The responses since all users were started, and that time.
@@ -65,6 +69,12 @@ class RequestLogger:
         """Logs from now on how many users run. Locust keeps the collection up to date."""
         self._users, self._started_users = users, started
         self._responses, self._started_ns = 0, now_ns()
+
+    def announce(self, name: str, context: object) -> None:
+        """Tells a rehearsal which value is about to pass on its way to the database."""
+        if (value := _stored_value(context)) and self._sent_values.exists():
+            with self._sent_values.open("ab") as file:
+                file.write(msgspec.json.encode(SentValue(name, value)) + b"\n")
 
     def record(
         self,
@@ -77,7 +87,8 @@ class RequestLogger:
         """Records a request that the calling user has just finished."""
         end_ns = clock_ns() - self._origin_ns
         user = gevent.getcurrent()
-        callers = [frame.f_code for frame, _ in traceback.walk_stack(None)]
+        callers = [frame for frame, _ in traceback.walk_stack(None)]
+        checks = [frame.f_locals["self"] for frame in callers if frame.f_code in _END_OF_CHECK]
         # Locust's HTTP clients report a request before they return, unless the task checks the
         # response with `catch_response`.
         has_client_returned = user not in in_flight
@@ -89,8 +100,9 @@ class RequestLogger:
             user=getattr(user, "minimal_ident", 0),
             redirect=_redirect_of(response),
             # Locust has no event for the end of `on_start`, which each TaskSet can have too.
-            is_setup=any(caller.co_name in {"on_start", "on_stop"} for caller in callers),
-            is_checked=has_client_returned and not _END_OF_CHECK.isdisjoint(callers),
+            is_setup=any(caller.f_code.co_name in {"on_start", "on_stop"} for caller in callers),
+            is_checked=has_client_returned and bool(checks),
+            is_approved=any(getattr(check, "_manual_result", None) is True for check in checks),
             stored=_stored_value(context),
         )
         self._write(line)

@@ -37,6 +37,8 @@ PROBE_NS = 10 * NS_PER_MS
 FIRST_HTTP_ERROR = 400
 # The start, the method and the name of each HTTP request in flight, by the greenlet that sends it.
 in_flight: dict[Greenlet, tuple[int, str, object]] = {}
+# Called with the name and the ``context`` of each HTTP request, before it is sent.
+before_request: list[Callable[[str, object], None]] = []
 _ORIGIN = re.compile(r"^\w+://[^/]*")
 
 
@@ -48,6 +50,8 @@ def track_requests(send: Callable[..., Any]) -> Callable[..., Any]:
         session: Any, method: str, url: object, name: object = None, *args: Any, **kwargs: Any
     ) -> Any:
         label = name or getattr(session, "request_name", None) or _ORIGIN.sub("", str(url))
+        for listener in before_request:
+            listener(request_name(method, label), kwargs.get("context"))
         in_flight[gevent.getcurrent()] = now_ns(), method, label
         try:
             return send(session, method, url, name, *args, **kwargs)

@@ -7,6 +7,9 @@
 - ``elsewhere`` ignores DATABASE_URL.
 - ``late`` is naive, and responds before it stores an order.
 - ``retrying`` is careful, and repeats a write until it succeeds.
+- ``idempotent`` is like it, but skips an order that exists.
+- ``canceling`` is careful, and cancels a statement after two seconds.
+- ``stalling`` is careful, and marks orders as sent in a thread, which ends at its first error.
 - ``deleting`` is careful, and deletes every fifth order again.
 - ``queue`` is careful, and leaves each order to a ``worker``, which it replaces every two seconds.
 - ``unwatched-queue`` starts one ``mortal-worker``, which exits at its first error.
@@ -60,7 +63,11 @@ class Pool:
         connection = self._idle.get()
         try:
             connection = connection or connect()
+            if STYLE == "canceling":
+                (deadline := threading.Timer(2, connection.cancel)).start()
             (cursor := connection.cursor()).execute(statement, values)
+            if STYLE == "canceling":
+                deadline.cancel()
         except (psycopg.Error, pymysql.Error) as error:
             sys.stderr.write(f"{error}\n")
             if STYLE in {"fragile", "mortal-worker"}:
@@ -89,8 +96,12 @@ def log(suffix, text):
 
 def store(note):
     table = "jobs" if STYLE.endswith("queue") else "orders"
-    insert = f"INSERT INTO {table} VALUES (%s)"  # noqa: S608 - one of two names
+    insert = f"INSERT INTO {table} (note) VALUES (%s)"  # noqa: S608 - one of two names
     has_worked = WRITES.execute(insert, note)
+    while STYLE == "idempotent" and not has_worked:
+        time.sleep(0.2)
+        if found := WRITES.execute("SELECT 1 FROM orders WHERE note = %s", note):
+            has_worked = found.rowcount or WRITES.execute(insert, note)
     if STYLE == "retrying" and not has_worked:
         while not (has_worked := WRITES.execute(insert, note)):
             time.sleep(0.2)
@@ -133,6 +144,11 @@ def work(seconds):
         time.sleep(0.2)
 
 
+def send_orders():
+    while WRITES.execute("UPDATE orders SET is_sent = true WHERE NOT is_sent"):
+        time.sleep(0.2)
+
+
 def run_worker(style):
     subprocess.run([sys.executable, "-P", __file__, style, PORT, LOG], check=False)
 
@@ -146,6 +162,8 @@ sys.stderr.write(f"starting as {STYLE}\n")
 if STYLE.endswith("worker"):
     work(2 if STYLE == "worker" else 3600)
     sys.exit()
+if STYLE == "stalling":
+    threading.Thread(target=send_orders, daemon=True).start()
 if STYLE == "queue":
     threading.Thread(target=replace_workers, daemon=True).start()
 if STYLE == "unwatched-queue":

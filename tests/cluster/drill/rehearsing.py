@@ -27,6 +27,9 @@ class Customer(HttpUser):
         note = uuid4().hex
         self.client.post(f"/orders?{note}", name="/orders", context={"stored": note})
 """
+MOSTLY_READS = LOCUSTFILE.replace(
+    'self.client.get("/stock")', 'for _ in range(9): self.client.get("/stock")'
+)
 SCHEMA = "CREATE TABLE orders (note text); CREATE TABLE jobs (note text);"
 
 

@@ -161,10 +161,12 @@ def test_errors_with_status_200_are_seen_only_with_the_guides_check(fail_over):
 
 
 @pytest.mark.parametrize("user", ["HttpUser", "FastHttpUser"])
-def test_redirect_to_the_login_page_is_a_failure(fail_over, user):
+def test_redirect_to_the_login_page_does_not_pass(fail_over, user):
     _, drill = fail_over("redirecting", "--timeout", 12, users=LOCUSTFILE.replace("HttpUser", user))
     assert drill.wait() == 2
-    assert kinds_of(drill)["POST /orders"]["failing_share"] == 1
+    orders = kinds_of(drill)["POST /orders"]
+    assert (orders["is_recovered"], orders["downtime_at_most_s"]) == (False, None)
+    assert "got a redirect to `/login?status=error&token`" in drill.summary["sentence"]
     lines = drill.lines("application/requests.jsonl")
     assert {line["redirect"] for line in lines if "redirect" in line} == {
         "/login?status=error&token"

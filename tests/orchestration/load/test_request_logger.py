@@ -22,6 +22,8 @@ for session in (HttpSession, FastHttpSession):
     client.post("/", name="plain")
     with client.post("/", name=session.__name__, catch_response=True) as response:
         response.success()
+    with client.post("/", name="undecided", catch_response=True):
+        pass
 event.fire(name="own client", response="a reply")
 with event.measure("POST", "measured") as details:
     details["response"] = "a reply"
@@ -29,8 +31,8 @@ logger.close()
 """
 
 
-def test_only_a_request_with_catch_response_counts_as_checked(tmp_path):
+def test_only_a_request_with_catch_response_is_checked_and_only_success_approves_it(tmp_path):
     subprocess.run([sys.executable, "-c", PROGRAM, tmp_path], timeout=300, check=True)
     lines = map(json.loads, (tmp_path / FILE_NAME).read_bytes().splitlines())
-    checked = [line["name"] for line in lines if line.get("is_checked")]
-    assert checked == ["HttpSession", "FastHttpSession"]
+    checked = {line["name"]: "is_approved" in line for line in lines if line.get("is_checked")}
+    assert checked == {"HttpSession": True, "FastHttpSession": True, "undecided": False}

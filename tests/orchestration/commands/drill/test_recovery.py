@@ -1,10 +1,13 @@
 """The downtime of an application, computed from scripted logs of its requests."""
 
+from random import Random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from orchestration.commands.drill.application_sentences import warnings
 from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.recovery import MAX_NAMES, Recovery
@@ -236,7 +239,7 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "is_broken"),
+    ("before", "after", "is_unlike"),
     [
         ("", "/welcome", True),
         ("/orders/17", "/orders/18", False),
@@ -246,6 +249,10 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
         ("/sessions/{}", "/sessions/{}", False),
         ("/sessions/{}", "/sessions/error", True),
         ("/{}", "/{}", False),
+        ("/{}/settings", "/{}/settings", False),
+        ("/{}/settings", "/{}/trouble", True),
+        ("/posts/{}", "/posts/design-in-{}", False),
+        ("/posts/{}", "/posts/unavailable", True),
         ("/{}", "/", True),
         ("/{}", "/login", True),
         ("/{}", "/maintenance", True),
@@ -257,18 +264,45 @@ def test_every_recurring_request_must_be_seen_to_work(other, is_bounded):
         ("/login", "/login", False),
     ],
 )
-def test_new_destination_of_a_redirect_is_an_error(before, after, is_broken):
-    lines = []
+def test_redirect_unlike_those_before_the_fault_is_unknown(before, after, is_unlike):
+    result = result_of(*down("b", RESUMED_S), *redirected(before, after))
+    assert (result.downtime_at_most_s is None) is is_unlike
+    assert (result.is_broken, named(result, "POST /a").errors) == (False, 0)
+    assert ("redirect" in str([*warnings(result)])) is is_unlike
+
+
+def redirected(before, after, until_s=END_S, **fields):
     for length, line in enumerate(steady("POST /a"), 1):
-        path = before if line.end_ns < ns(START_S) else after
-        lines.append(replace(line, redirect=path.format("x" * length)))
-    assert result_of(*lines).is_broken is is_broken
+        path = after if ns(START_S) <= line.end_ns < ns(until_s) else before
+        yield replace(line, redirect=path.format("x" * length), is_checked=True, **fields)
 
 
-@pytest.mark.parametrize(("name", "is_broken"), [("GET /orders", True), ("GET /logout", False)])
-def test_request_without_a_baseline_must_not_lead_to_the_login_page(name, is_broken):
-    lines = [replace(line, redirect="/login") for line in steady(name, 20)]
-    assert result_of(*down("a", RESUMED_S), *lines).is_broken is is_broken
+@pytest.mark.parametrize("before", ["", "/users/{}"])
+def test_unknown_responses_widen_only_the_upper_ends(before):
+    result = result_of(*redirected(before, "/users/oops", until_s=20))
+    assert bounds(result) == about(0, 10)
+    assert (result.errors, result.errors_at_most) == (0, pytest.approx(100, abs=1))
+    assert "`/users/oops`" in str([*warnings(result)])
+
+
+def test_explicit_success_decides():
+    result = result_of(*down("b", RESUMED_S), *redirected("/home", "/login", is_approved=True))
+    assert (result.is_recovered, result.unknown_responses) == (True, 0)
+
+
+@pytest.mark.parametrize("titles", [30, 200])
+def test_existing_titles_may_come_again(titles):
+    random = Random(1)
+    lines = [
+        replace(line, redirect="/posts/" + "x" * random.randint(1, titles))
+        for line in down("POST /a", RESUMED_S)
+    ]
+    assert result_of(*lines).unknown_responses == 0
+
+
+def test_redirect_without_a_baseline_is_unknown():
+    lines = [replace(line, redirect="/login") for line in steady("GET /orders", 20)]
+    assert result_of(*down("a", RESUMED_S), *lines).downtime_at_most_s is None
 
 
 def test_user_whose_tasks_keep_raising_has_not_recovered():

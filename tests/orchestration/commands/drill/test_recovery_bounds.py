@@ -51,7 +51,7 @@ def test_no_limit_is_decided_against_the_truth(seeds):
         assert decide(drill, truth_s + ROUNDING_S) != "breached", (seed, drill.app)
         assert drill.result.errors <= drill.failures, (seed, drill.app)
         if drill.result.downtime_at_most_s is not None:
-            assert drill.result.errors == drill.failures, (seed, drill.app)
+            assert drill.result.errors_at_most == drill.failures, (seed, drill.app)
 
 
 def test_ordinary_applications_pass_a_reasonable_limit():

@@ -31,13 +31,15 @@ class Behavior(NamedTuple):
 STUCK = Behavior(FOREVER_S, stranded=4)
 
 
-def storing(lost=0, duplicates=0, obstacle=None, **behavior):
+def storing(lost=0, duplicates=0, obstacle=None, *, is_interrupted=True, found=(), **behavior):
     writes = {"request": "POST /orders", "acknowledged": 200, "met_fault": 9, "obstacle": obstacle}
     if not obstacle:
         writes |= {"lost": lost, "duplicates": duplicates, "tables": ["orders"]}
         writes["lost_values"] = ["first"] * lost
         writes["duplicated_values"] = ["second"] * (duplicates or 0)
-    return Behavior(record={"writes": [writes]}, **behavior)
+        writes |= {"stored_in": ["orders"], **dict(found)}
+    interrupted = {"POST /orders": "third"} if is_interrupted else {}
+    return Behavior(record={"writes": [writes], "interrupted_commits": interrupted}, **behavior)
 
 
 def save(folder, behaviors, require=""):

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from orchestration.cli.main import run
 from orchestration.commands.drill.records import Round
-from orchestration.commands.rehearsal import records, report, results, sentences
+from orchestration.commands.rehearsal import records, report, results, sentences, write_sentences
 from orchestration.commands.rehearsal.watch import Watch
 from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Response, Waiting
 from orchestration.runner.application import ApplicationError
@@ -115,6 +115,64 @@ def test_only_a_requirement_permits_wrong_writes(tmp_path, behavior, require, ex
     assert bool(failures) == (exit_code == 1)
 
 
+PENDING = {"table": "orders", "column": 3, "content": "pending"}
+
+
+@pytest.mark.parametrize(
+    ("behavior", "counts", "cell", "note"),
+    [
+        (storing(), (0, 0), "all 200 stored", "were found in `orders`"),
+        (storing(is_interrupted=False), (0, None), "200 found; retries not tested", "no response"),
+        (
+            storing(duplicates=None, found={"varying_in": ["items"]}),
+            (0, None),
+            "200 found; duplicates not checked",
+            "cannot be counted in `items`",
+        ),
+        (
+            storing(found={"backlog": PENDING}),
+            (None, 0),
+            "200 found; some look unfinished",
+            "`pending` in column 3 of `orders`",
+        ),
+        (storing(obstacle="short"), (None, None), "not checked", "cannot be checked"),
+    ],
+)
+def test_check_that_was_not_made_is_no_zero(tmp_path, behavior, counts, cell, note):
+    summary = results.read(save(tmp_path, {"crash": behavior}, "app_lost=0 and app_duplicates=0"))
+    (result,) = summary.faults
+    assert (result.app_lost, result.app_duplicates) == counts
+    assert write_sentences.outcome(result) == cell
+    assert note in str(report.document(records.read(tmp_path), summary).warnings)
+    assert report.conclude(summary)[0] == (2 if None in counts else 0)
+
+
+def test_retries_are_tested_only_by_a_crash_with_a_quorum(tmp_path):
+    manifest = save(tmp_path, {"crash": storing(), "no-quorum": storing()}) / "manifest.json"
+    manifest.write_text(manifest.read_text().replace('"k": 1', '"k": 0'))
+    assert [result.app_duplicates for result in results.read(tmp_path).faults] == [None, 0]
+
+
+@pytest.mark.parametrize(
+    ("fields", "down_s", "exit_code"),
+    [({"stored": "value"}, 4, 1), ({"is_checked": True}, 2, 2), ({"stored": "value"}, 5, 0)],
+)
+def test_canceled_commits_pass_only_if_they_were_not_acknowledged(
+    tmp_path, fields, down_s, exit_code
+):
+    behavior = Behavior(down_s, record=storing().record | {"canceled_commits": 3})
+    add_to_requests(save(tmp_path, {"no-quorum": behavior}), fields)
+    summary = results.read(tmp_path)
+    assert report.conclude(summary)[0] == exit_code
+    assert ("acknowledged 3 writes without a quorum" in summary.sentence) == (exit_code == 1)
+
+
+def add_to_requests(folder, fields):
+    (log,) = folder.rglob("requests.jsonl")
+    lines = [json.loads(line) | fields for line in log.read_text().splitlines()]
+    log.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+
+
 def test_good_responses_meet_no_limit_while_writes_are_rejected(tmp_path):
     behavior = Behavior(stranded=1, record={"rejected_writes": 9})
     (result,) = results.read(save(tmp_path, {"read-only": behavior}, "app_downtime<9s")).faults
@@ -142,9 +200,7 @@ def test_dead_host_without_a_connection_has_tested_nothing(tmp_path):
     ],
 )
 def test_writes_that_succeed_during_the_outage(tmp_path, fields, behavior, expected):
-    (log,) = save(tmp_path, {"crash": behavior}).rglob("requests.jsonl")
-    lines = [json.loads(line) | fields for line in log.read_text().splitlines()]
-    log.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    add_to_requests(save(tmp_path, {"crash": behavior}), fields)
     (result,) = results.read(tmp_path).faults
     assert (result.outcome, result.unproven_writes > 0, result.exempt_writes > 0) == expected
 
@@ -255,6 +311,7 @@ def beside_checked_writes(behavior):
             beside_checked_writes(storing(obstacle="not-kept")),
             ("unknown", 2),
         ),
+        (storing(duplicates=1), storing(is_interrupted=False), ("unknown", 2)),
         (STUCK, None, ("unknown", 2)),
     ],
 )
@@ -284,7 +341,10 @@ def test_reads_fail_and_hang_as_in_a_drill(tmp_path, trouble):
             lines.append(Waiting(read.end_ns, {read.name: ns(6)}))
     drill.requests_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     (result,) = results.read(tmp_path).faults
-    assert (result.reads, result.reads_stopped_after_s) == ("stopped", pytest.approx(1, abs=0.3))
+    expected = (
+        ("unknown", None) if trouble == "redirect" else ("stopped", pytest.approx(1, abs=0.3))
+    )
+    assert (result.reads, result.reads_stopped_after_s) == expected
 
 
 @given(full=st.none() | st.integers(101, 135), last=st.integers(90, 200), fails=st.booleans())

@@ -12,9 +12,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.commands.drill.records import Round
+from orchestration.commands.rehearsal.records import Trait
 from orchestration.commands.rehearsal.search import search
 from orchestration.commands.rehearsal.signs import Processes
-from orchestration.commands.rehearsal.writes import find_obstacles, judge
+from orchestration.commands.rehearsal.writes import find_backlog, find_obstacles, judge
 from orchestration.engines.base import dump
 from orchestration.engines.postgres.local import DUMPED_TABLE
 from orchestration.errors import ClusterError
@@ -52,7 +53,7 @@ def test_search_counts_the_rows_with_each_value(tables, block_lines):
                 expected.setdefault(table, Counter())[value] += 1
     lines = text.encode().splitlines(keepends=True)
     blocks = [b"".join(lines[at : at + block_lines]) for at in range(0, len(lines), block_lines)]
-    assert search(VALUES[1:], dump.split_tables(blocks, DUMPED_TABLE)) == expected
+    assert search(VALUES[1:], dump.split_tables(blocks, DUMPED_TABLE)).rows == expected
 
 
 def dumped_by(script):
@@ -78,7 +79,7 @@ def test_dump_that_fails_or_stalls_is_an_error(monkeypatch):
 @pytest.mark.parametrize("offset", range(9))
 def test_shortest_value_is_found_at_the_end_of_a_dump(offset):
     value = VALUES[0][:16]
-    assert search([value], [("a", b" " * offset + value.encode())]) == {"a": {value: 1}}
+    assert search([value], [("a", b" " * offset + value.encode())]).rows == {"a": {value: 1}}
 
 
 def rows(*, times=1, without=(), twice=(), only=range(100)):
@@ -117,6 +118,44 @@ def test_counts_are_exact_beside_an_audit_table_and_a_queue(lost, twice, times):
 def test_requests_before_the_fault_are_the_control(found, expected):
     result = judge(WRITES, found, FAULT)
     assert (result.obstacle, result.lost, result.duplicates) == expected
+
+
+def test_one_countable_table_does_not_vouch_for_another():
+    result = judge(WRITES, {"keys": rows(), "notes": rows(twice=[20, 70])}, FAULT)
+    assert (result.duplicates, result.varying_in) == (None, ["notes"])
+
+
+@pytest.mark.parametrize(("times", "duplicates"), [(0, 0), (1, 0), (2, 1)])
+def test_interrupted_commit_can_be_duplicated_although_its_request_failed(times, duplicates):
+    result = judge(WRITES, {"notes": rows() + Counter(failed=times)}, FAULT, None, "failed")
+    assert (result.lost, result.duplicates) == (0, duplicates)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ("{}\tdone", "{}\tpending", Trait("jobs", 2, "pending")),
+        ("{}\t12:00:01", "{}\t\\N", Trait("jobs", 2, "null")),
+        (
+            "INSERT INTO `jobs` VALUES ('a\\',{}',1);",
+            "INSERT INTO `jobs` VALUES ('a\\',{}',0);",
+            Trait("jobs", 2, "0"),
+        ),
+        ("", "{}\tnew", Trait("jobs")),
+        ("{}\tdone\t12:00\tworker-17", "{}\tdone\t12:01\tworker-18", None),
+    ],
+    ids=["status", "no time", "statement", "outbox", "healthy"],
+)
+def test_backlog_is_what_all_later_writes_have(before, after, expected):
+    def backlog(unfinished):
+        text = "\n".join(
+            (after if number in unfinished else before).format(value)
+            for number, value in enumerate(VALUES)
+        )
+        return find_backlog(WRITES, search(VALUES, [("jobs", text.encode())]).traits, FAULT)
+
+    assert backlog(range(30, 100)) == expected
+    assert backlog(range(90, 100)) is None  # a worker that only lags
 
 
 def test_few_requests_before_the_fault_are_no_control():
