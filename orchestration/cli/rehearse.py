@@ -173,7 +173,6 @@ def _plan(
     if custom.locustfile is None:
         raise UsageError("--app requires -f with a locustfile that sends it requests.")
     k = 1 if chosen["quorum"] is None else chosen["quorum"]
-    faults = chosen["faults"] or (*rehearsal.MEANINGS,)
     users = chosen["users"] or LOCUST_USERS
     settle_s, timeout_s = chosen["settle_s"] or 5.0, chosen["timeout_s"] or 30.0
     if timeout_s < settle_s:
@@ -181,14 +180,16 @@ def _plan(
             "--timeout is shorter than --settle, so no recovery could be confirmed. Raise "
             "--timeout, or lower --settle."
         )
-    spec = rehearsal.choose_cluster(cluster_options.one_cluster(cluster), k, faults)
+    request = cluster_options.one_cluster(cluster)
+    spec = rehearsal.choose_cluster(request, k, chosen["faults"] or rehearsal.MEANINGS)
+    faults = rehearsal.choose_faults(spec, chosen["faults"])
     workload = read_workload(custom.locustfile, custom, replace(cluster, engine=spec.engine), users)
     listening_address(workload.host)
     plan = RehearsalPlan(
         app=chosen["app"],
         workload=with_digests(workload, custom.init_file),
         k=k,
-        faults=rehearsal.choose_faults(spec, chosen["faults"]),
+        faults=faults,
         users=users,
         spawn_rate=chosen["spawn_rate"],
         rate_per_s=chosen["rate_per_s"],

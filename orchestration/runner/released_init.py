@@ -14,7 +14,7 @@ _SCHEMA: Final = re.compile(
     rb"|\bsearch_path\b[^;]*\bquorumeter\b"
 )
 _TABLE: Final = re.compile(
-    rb"(?i)\b(?P<own>create\s+table|drop\s+table\s+if\s+exists)\s+(\w+\.)?kv\b"
+    rb"(?i)\b(?P<own>create\s+table(\s+if\s+not\s+exists)?|drop\s+table\s+if\s+exists)\s+(\w+\.)?kv\b"
     rb"|\b(table|into|from|join|update|truncate|copy|references|like|on)\s+(\w+\.)?kv\b"
 )
 _INCLUDE: Final = re.compile(rb"(?i)\s*(\\i\w*|source|\\\.)\s+'?(?P<file>[^';\r\n]+)")

@@ -54,6 +54,7 @@ def test_wrong_arguments_are_refused(arguments, message, capsys):
     [
         (["-f", "users.py"], "--app is missing"),
         ([*APP, "--require=stale<1%"], "applies only to `quorumeter drill`"),
+        ([*APP, "--faults=switchover"], "Use the fault read-only instead"),
         ([*APP, "--fault-duration=1s"], "--fault-duration"),
     ],
 )

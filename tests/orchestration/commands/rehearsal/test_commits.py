@@ -1,0 +1,96 @@
+"""Which response of a real server is taken for that of a commit."""
+
+from contextlib import contextmanager, suppress
+from urllib.parse import urlsplit
+from uuid import UUID, uuid4
+
+import psycopg
+import pymysql
+import pytest
+
+from orchestration.commands.rehearsal.address import StableAddress
+from orchestration.commands.rehearsal.commits import Commits
+from orchestration.commands.rehearsal.search import values_in
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.rehearsal import ENGINES
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.lifecycle import open_cluster
+from orchestration.system.network import HOST
+
+SECRET = "password-of-the-test"
+INSERT, LOOK = "INSERT INTO notes VALUES (%s)", "SELECT 1 FROM notes WHERE note = %s"
+# The last statement of each is the first to commit the value.
+SCRIPTS = [
+    ["SELECT 1", LOOK, "INSERT INTO notes VALUES ('another')", INSERT],
+    ["BEGIN", LOOK, "COMMIT", "BEGIN", INSERT, LOOK, "SELECT 1", "COMMIT"],
+    ["SELECT store(%s)"],
+]
+ON_POSTGRES = (
+    "CREATE FUNCTION store(text) RETURNS void AS 'INSERT INTO notes VALUES ($1)' LANGUAGE sql"
+)
+ON_MYSQL = (
+    "CREATE FUNCTION store(note text) RETURNS int DETERMINISTIC "
+    "BEGIN INSERT INTO notes VALUES (note); RETURN 1; END"
+)
+
+
+class OnlyFinding(Commits):
+    """Lets the response through, so that the test can go on."""
+
+    def is_commit(self, connection, response):
+        super().is_commit(connection, response)
+        return False
+
+
+@contextmanager
+def cursor_at(engine, port):
+    login = {"host": HOST, "port": port, "user": "quorumeter", "password": SECRET}
+    if engine == "postgres":
+        connection = psycopg.connect(
+            **login, dbname="postgres", autocommit=True, prepare_threshold=0
+        )
+    else:
+        connection = pymysql.connect(**login, database="quorumeter", autocommit=True)
+    with connection:
+        yield connection.cursor()
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_only_the_commit_of_a_value_is_found(engine, require_server, tmp_path):
+    require_server(engine)
+    spec = ClusterRequest(engine=engine, followers=1).to_spec()
+    context = ClusterContext(log_dir=tmp_path / "logs", data_dir=tmp_path / "data", secret=SECRET)
+    with (
+        open_cluster(spec, context) as cluster,
+        StableAddress(urlsplit(cluster.leader_url).port) as address,
+        cursor_at(engine, address.port) as cursor,
+        cursor_at(engine, address.port) as other,
+    ):
+
+        def finds(script, value):
+            """Yield whether the commit has been found after each statement."""
+            sent = iter([("POST /notes", value)])
+            commits = OnlyFinding(lambda: sent, cluster.end_of_log, cluster.engine.transaction_end)
+            commits.wanted = ["POST /notes"]
+            address.cut_commits(commits)
+            for statement in script:
+                with suppress(psycopg.DataError):
+                    cursor.execute(statement, [value] * statement.count("%s"))
+                # On PostgreSQL, this also flushes the log of the open transaction.
+                other.execute("INSERT INTO notes VALUES ('other')")
+                yield bool(commits.found)
+
+        cursor.execute("CREATE TABLE notes (note text)")
+        cursor.execute(ON_POSTGRES if engine == "postgres" else ON_MYSQL)
+        for script in SCRIPTS:
+            value = uuid4().hex
+            assert [*finds(script, value)] == [False] * (len(script) - 1) + [True], script
+            assert not any(finds([LOOK], value))
+        assert not any(finds(["BEGIN", INSERT, "SELECT 1 / 0", "ROLLBACK", LOOK], uuid4().hex))
+
+
+def test_value_is_found_as_text_and_in_binary():
+    value, other = "0123456789abcdef" * 2, "f" * 32
+    for form in (value.encode(), str(UUID(value)).upper().encode(), UUID(value).bytes):
+        assert values_in(b"\x07" + form + b"\0", [value, other]) == {value}
+    assert values_in(value.encode(), []) == set()
