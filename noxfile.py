@@ -473,15 +473,24 @@ def packaging(session: nox.Session) -> None:
 
 @nox.session
 def pools(session: nox.Session) -> None:
-    """Rehearse the manual's pool settings and its guide (45 minutes; select tests with -k)."""
+    """Rehearse the manual's pool settings and its guide (60 minutes; select tests with -k)."""
     install(session, "pools")
     install_programs(session, "servers", *SERVERS["servers"])
     selected = collect(session, "tests/pools", *session.posargs).stdout
     on_node = ("node-postgres", "Knex", "TypeORM", "mysql2")
     if any(name in selected for name in on_node) and not shutil.which("npm"):
         install_programs(session, "nodejs", "nodejs=22")
-    if "HikariCP" in selected:
-        session.run("bash", ".ci/hikaricp.sh", external=True)
+    hikaricp = ("default-jdk-headless", "libhikaricp-java")
+    from_debian = {
+        "HikariCP": (*hikaricp, "libpostgresql-jdbc-java"),
+        "Connector/J": (*hikaricp, "libmariadb-java"),
+        "pgx": ("golang-go", "golang-github-jackc-pgx-v4-dev"),
+        "ActiveRecord": ("ruby-activerecord", "ruby-pg", "ruby-rack", "puma"),
+        "Laravel": ("php-cli", "php-pgsql", "php-illuminate-database"),
+    }
+    for name, packages in from_debian.items():
+        if name in selected:
+            session.run("bash", ".ci/pool-packages.sh", *packages, external=True)
     run(session, "pytest", "tests/pools", "--fail-on-skip", *session.posargs)
 
 

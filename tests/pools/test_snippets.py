@@ -1,6 +1,7 @@
 """Each snippet of docs/reference/pools.md fixes an application, and cancels no commit."""
 
 import json
+import re
 import shutil
 import socket
 import subprocess
@@ -28,9 +29,21 @@ PASSWORD = "password-of-the-test"
 GUNICORN = f"gunicorn --threads 8 --bind {HOST}:{{port}}"
 UVICORN = f"uvicorn --lifespan off --host {HOST} --port {{port}}"
 NODE_SHOP = "node shop.js {port}"
-SUFFIXES = {"python": "py", "javascript": "js", "properties": "properties", "ini": "ini"}
-DIAGNOSES = {"read-only": "stayed-read-only", "dead-host": "stayed-on-dead-host"}
-JARS = [f"/usr/share/java/{name}.jar" for name in ("HikariCP", "postgresql", "slf4j-api")]
+PUMA_SHOP = f"puma --environment production --bind tcp://{HOST}:{{port}} shop.ru"
+PHP_SHOP = f"env PHP_CLI_SERVER_WORKERS=4 php -S {HOST}:{{port}} shop.php"
+GO_BUILD = "env GO111MODULE=off GOPATH=/usr/share/gocode CGO_ENABLED=0 go build shop.go database.go"
+JARS = ("HikariCP", "slf4j-api", "postgresql", "mariadb-java-client")
+CLASS_PATH = ":".join([".", *(f"/usr/share/java/{name}.jar" for name in JARS)])
+SUFFIXES = {"python": "py", "javascript": "js", "yaml": "yml"}
+DIAGNOSES = {
+    "read-only": "stayed-read-only",
+    "dead-host": "stayed-on-dead-host",
+    "switchover": "stayed-read-only",
+}
+FAULTS = {
+    "postgres": ("read-only", "dead-host"),
+    "mariadb": ("read-only", "dead-host", "switchover"),
+}
 
 PLAIN_SQLALCHEMY = """
 import os, sqlalchemy
@@ -92,6 +105,18 @@ exports.transaction = async (work) => {
   }
 };
 """
+PLAIN_PGX = """
+package main
+import ("context"; "os"; "github.com/jackc/pgx/v4/pgxpool")
+func openPool(ctx context.Context) (*pgxpool.Pool, error) {
+    return pgxpool.Connect(ctx, os.Getenv("DATABASE_URL"))
+}
+"""
+PLAIN_ACTIVERECORD = """
+production:
+  url: <%= ENV["DATABASE_URL"] %>
+"""
+PLAIN_LARAVEL = "<?php return ['connections' => ['pgsql' => ['url' => getenv('DATABASE_URL')]]];"
 LISTENERS = 'pool.on("error", () => {}).on("connect", (client) => client.on("error", () => {}));'
 
 
@@ -101,19 +126,35 @@ class Pool(NamedTuple):
     command: str
     without_snippet: str
     engine: str = "postgres"
-    fixed_faults: tuple[str, ...] = ("read-only", "dead-host")
+    harmless_faults: tuple[str, ...] = ()  # even without the snippet
+    build: str = ""
 
     @property
     def snippet(self):
         return code_after(PAGE, self.heading, self.language)
 
     def configure(self, folder, source):
-        (folder / f"database.{SUFFIXES[self.language]}").write_text(source)
+        (folder / f"database.{SUFFIXES.get(self.language, self.language)}").write_text(source)
+        if self.build:
+            subprocess.run(self.build.split(), cwd=folder, check=True)
+
+
+def on_hikaricp(heading, engine):
+    """Even without the remedies, the JDBC URL and the login are those of the page."""
+    snippet, main = code_after(PAGE, heading, "java"), f"{engine.title()}Shop"
+    plain = re.sub(r".*(addDataSourceProperty|evictConnection).*", "", snippet)
+    build = f"javac -cp {CLASS_PATH} {main}.java database.java"
+    command = f"java -cp {CLASS_PATH} {main} {{port}}"
+    return Pool(heading, "java", command, plain, engine, build=build)
 
 
 NODE = Pool("node-postgres", "javascript", NODE_SHOP, PLAIN_NODE + LISTENERS)
 PGBOUNCER = Pool(
-    "PgBouncer", "ini", f"sh pooler.sh {GUNICORN} shops:on_psycopg", "", fixed_faults=("dead-host",)
+    "PgBouncer",
+    "ini",
+    f"sh pooler.sh {GUNICORN} shops:on_psycopg",
+    "",
+    harmless_faults=("read-only",),
 )
 POOLS = (
     Pool("SQLAlchemy", "python", f"{GUNICORN} shops:on_sqlalchemy", PLAIN_SQLALCHEMY),
@@ -124,10 +165,14 @@ POOLS = (
     NODE,
     Pool("Knex", "javascript", NODE_SHOP, PLAIN_KNEX),
     Pool("TypeORM", "javascript", NODE_SHOP, PLAIN_TYPEORM),
-    Pool("HikariCP", "properties", f"java -cp {':'.join(JARS)} Shop.java {{port}}", ""),
+    on_hikaricp("HikariCP", "postgres"),
+    Pool("pgx", "go", "./shop {port}", PLAIN_PGX, build=GO_BUILD),
+    Pool("ActiveRecord", "yaml", PUMA_SHOP, PLAIN_ACTIVERECORD),
+    Pool("Laravel", "php", PHP_SHOP, PLAIN_LARAVEL, harmless_faults=("read-only",)),
     PGBOUNCER,
     Pool("PyMySQL", "python", f"{GUNICORN} shops:on_sqlalchemy", PLAIN_PYMYSQL, "mariadb"),
     Pool("mysql2", "javascript", NODE_SHOP, PLAIN_MYSQL2, "mariadb"),
+    on_hikaricp("MariaDB Connector/J", "mariadb"),
 )
 
 
@@ -139,7 +184,8 @@ def each_pool(*engines):
 @pytest.fixture
 def folder(pool, tmp_path, require_server, require_program):
     require_server(pool.engine)
-    require_program(pool.command.split()[0])
+    words = (pool.build or pool.command).removeprefix("env ").split()
+    require_program(next(word for word in words if "=" not in word))
     shutil.copytree(Path(__file__).with_name("apps"), tmp_path, dirs_exist_ok=True)
     if pool.command == NODE_SHOP:
         subprocess.run(["npm", "ci", "--no-audit", "--ignore-scripts"], cwd=tmp_path, check=True)
@@ -196,15 +242,17 @@ def test_every_snippet_of_the_page_is_tested():
 
 @each_pool("postgres", "mariadb")
 def test_the_application_fails_without_the_snippet(pool, folder):
-    results = rehearse(pool, folder, pool.without_snippet, ",".join(pool.fixed_faults))
-    assert results == [("not-recovered", DIAGNOSES[fault]) for fault in pool.fixed_faults]
+    faults = [fault for fault in FAULTS[pool.engine] if fault not in pool.harmless_faults]
+    results = rehearse(pool, folder, pool.without_snippet, ",".join(faults))
+    assert results == [("not-recovered", DIAGNOSES[fault]) for fault in faults]
 
 
 @each_pool("postgres", "mariadb")
 def test_the_application_recovers_with_the_snippet(pool, folder):
     """The fault read-only begins with a crash, and so covers that too."""
-    results = rehearse(pool, folder, pool.snippet, "read-only,dead-host")
-    assert [outcome for outcome, _ in results] == ["recovered", "recovered"]
+    faults = FAULTS[pool.engine]
+    results = rehearse(pool, folder, pool.snippet, ",".join(faults))
+    assert [outcome for outcome, _ in results] == ["recovered"] * len(faults)
 
 
 @pytest.mark.parametrize("pool", [NODE], ids=[NODE.heading])
