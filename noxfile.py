@@ -427,7 +427,7 @@ def journeys(session: nox.Session) -> None:
 
 @nox.session
 def rehearsals(session: nox.Session) -> None:
-    """Rehearse good and bad pools through all faults on each SQL engine (about 17 minutes)."""
+    """Rehearse good and bad pools through all faults on each SQL engine (about 25 minutes)."""
     install(session, "dev")
     install_servers(session)
     run(session, "pytest", "--fail-on-skip", "tests/rehearsals", *session.posargs)

@@ -100,7 +100,7 @@ class StableAddress:
         self._call(self._go_silent())
 
     def cut_commits(self, commits: Commits | None) -> None:
-        """Drop the response to each commit that this object finds; None cancels that."""
+        """Drop the response to each commit that this object picks; None cancels that."""
         self._call(self._cut_commits(commits))
 
     def cut_next_response(self, after_exchanges: int | None) -> None:
@@ -179,7 +179,7 @@ class StableAddress:
             connection.is_listening = not statement[1]
 
     def _note_response(self, connection: _Connection, data: bytes) -> None:
-        if self._commits and self._commits.is_commit(connection, data):
+        if self._commits and self._commits.is_picked(connection, data):
             connection.is_cut = self.has_cut = True
         if not connection.awaits_response:
             return

@@ -1,25 +1,39 @@
 """Recognizes the response to a commit of an application's write, so that it can be dropped.
 
-No statement is parsed. Locust announces each stored value before it sends the request. The
-connection that then carries the value has committed it once the value is in the leader's log, and
-the transaction has ended. That holds for autocommit, prepared statements and procedures alike.
+No statement is parsed. Locust announces each stored value before it sends the request. A connection
+that carries the value has committed it once the leader's log has it more often than before, and the
+transaction has ended. That holds for autocommit, prepared statements and functions alike.
 """
 
 import re
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Hashable, Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
-from orchestration.commands.rehearsal.search import values_in
+from orchestration.commands.rehearsal.search import occurrences
 from orchestration.errors import ClusterError
 
 # A commit is missed if more than this was logged after its value.
-LOG_BYTES: Final = 1024 * 1024
+LOG_BYTES: Final = 256 * 1024
 MAX_VALUES: Final = 200
+# Reading the log delays the application, so only so many values of a kind are merely counted.
+SAMPLES: Final = 3
+
+
+class Step(NamedTuple):
+    """The first, second or a later commit of the value of one kind of request."""
+
+    kind: str
+    number: int
+
+
+class _Carrier(NamedTuple):
+    connection: Hashable
+    logged_before: int
 
 
 class Commits:
-    """Finds one commit per kind of request. Its methods run in the thread of the address.
+    """Counts commits, and picks one for each step. Its methods run in the thread of the address.
 
     Args:
         new_values: returns the kind and the value of each request since the last call.
@@ -27,8 +41,9 @@ class Commits:
         transaction_end: as in `Engine`.
 
     Attributes:
-        wanted: the kinds to look for.
-        found: by kind, the value whose commit was recognized.
+        counts: how often each value that was followed has been committed.
+        wanted: the steps to look for.
+        found: the value that was picked for each step.
     """
 
     def __init__(
@@ -37,45 +52,59 @@ class Commits:
         end_of_log: Callable[[int], bytes],
         transaction_end: bytes,
     ) -> None:
-        self.wanted: Collection[str] = ()
-        self.found: dict[str, str] = {}
+        self.counts = Counter[str]()
+        self.wanted: Collection[Step] = ()
+        self.found: dict[Step, str] = {}
         self._new_values, self._end_of_log = new_values, end_of_log
         self._transaction_end = re.compile(transaction_end) if transaction_end else None
-        self._sent = deque[tuple[str, str]](maxlen=MAX_VALUES)
+        self._sent = Counter[str]()
+        self._followed = deque[tuple[str, str]](maxlen=MAX_VALUES)
         # The last connection that carried a value. An earlier one may only have looked for it.
-        self._carriers: dict[str, Hashable] = {}
+        self._carriers: dict[str, _Carrier] = {}
 
     def note_request(self, connection: Hashable, data: bytes) -> None:
-        self._sent.extend(sent for sent in self._new_values() if sent[0] in self.wanted)
-        carried = values_in(data, self._awaited())
-        new = {value for value in carried if self._carriers.get(value) != connection}
-        # A value that is already in the log is only being read again.
-        for value in new - self._logged(new):
-            self._carriers[value] = connection
+        missing = {step.kind for step in self.wanted if step not in self.found}
+        for kind, value in self._new_values():
+            self._sent[kind] += 1
+            if kind in missing or self._sent[kind] <= SAMPLES:
+                self._followed.append((kind, value))
+        carried = occurrences(data, [value for _, value in self._followed])
+        new = carried.keys() - self._carried_by(connection)
+        logged = self._logged(new)
+        self._carriers |= {value: _Carrier(connection, logged[value]) for value in new}
 
-    def is_commit(self, connection: Hashable, response: bytes) -> bool:
-        awaited = self._awaited()
-        carried = {value for value in awaited if self._carriers.get(value) == connection}
-        if carried and self._transaction_end:
-            if not (end := self._transaction_end.search(response)):
-                return False
-            for value in carried:
-                del self._carriers[value]
-            if end[1]:
-                return False
-        committed = self._logged(carried)
-        self.found |= {awaited[value]: value for value in committed}
-        return bool(committed)
+    def is_picked(self, connection: Hashable, response: bytes) -> bool:
+        committed = self._committed(connection, response)
+        self.counts.update(committed)
+        steps = {
+            Step(kind, self.counts[value]): value
+            for kind, value in self._followed
+            if value in committed
+        }
+        picked = {step: steps[step] for step in (steps.keys() & self.wanted) - self.found.keys()}
+        self.found |= picked
+        return bool(picked)
 
-    def _awaited(self) -> dict[str, str]:
-        """Return the kind of each value whose commit would be a new find."""
-        return {value: kind for kind, value in self._sent if kind not in self.found}
-
-    def _logged(self, values: Collection[str]) -> set[str]:
-        if not values:
+    def _committed(self, connection: Hashable, response: bytes) -> set[str]:
+        if not (carried := self._carried_by(connection)):
             return set()
+        end = self._transaction_end and self._transaction_end.search(response)
+        if self._transaction_end and not end:
+            return set()
+        logged = self._logged(carried)
+        written = {
+            value for value in carried if logged[value] > self._carriers[value].logged_before
+        }
+        for value in carried if end else written:
+            del self._carriers[value]
+        return set() if end and end[1] else written
+
+    def _carried_by(self, connection: Hashable) -> set[str]:
+        return {value for value, last in self._carriers.items() if last.connection is connection}
+
+    def _logged(self, values: Collection[str]) -> Counter[str]:
         try:
-            return values_in(self._end_of_log(LOG_BYTES), values)
+            return occurrences(self._end_of_log(LOG_BYTES) if values else b"", values)
         except (ClusterError, OSError):
-            self._sent.clear()  # their commits could otherwise be noticed too late
-            return set()
+            self._followed.clear()  # their commits could otherwise be noticed too late
+            return Counter()

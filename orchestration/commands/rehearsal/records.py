@@ -102,6 +102,7 @@ class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
         lost_values, duplicated_values: up to three values of each.
         tables, found_in: the tables that lack or duplicate values, and other tables that do have a
             lost value, such as a queue.
+        lost_in, duplicated_in: the two parts of ``tables``.
         stored_in, varying_in: the tables that keep its values, and those of them in which
             duplicates cannot be counted, because the number of rows varies.
         backlog: what distinguishes all writes after the fault from the oldest ones, or None.
@@ -117,9 +118,23 @@ class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
     duplicated_values: list[str] = []
     tables: list[str] = []
     found_in: list[str] = []
+    lost_in: list[str] = []
+    duplicated_in: list[str] = []
     stored_in: list[str] = []
     varying_in: list[str] = []
     backlog: Trait | None = None
+
+
+class Interrupted(msgspec.Struct, frozen=True):
+    """The commits of one kind of request whose responses were dropped before a crash.
+
+    Attributes:
+        commits: how often one request commits its value.
+        values: for each of those commits that was interrupted, the value of that request.
+    """
+
+    commits: int
+    values: list[str]
 
 
 class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +143,7 @@ class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         connections, app_exit_code, exited_processes, rejected_writes, has_stopped_listening,
             canceled_commits, writes: as in the fault's result.
-        interrupted_commits: by kind of request, the stored value whose commit got no response.
+        interrupted_commits: by kind of request, in a crash.
         settled_ns: when the wait for the requests ended with their recovery, or None. Later
             requests count only for ``writes``.
     """
@@ -140,7 +155,7 @@ class FaultRecord(msgspec.Struct, frozen=True, kw_only=True):
     rejected_writes: int = 0
     has_stopped_listening: bool = False
     canceled_commits: int = 0
-    interrupted_commits: dict[str, str] = {}
+    interrupted_commits: dict[str, Interrupted] = {}
     settled_ns: int | None = None
     writes: list[CheckedWrites] = []
 

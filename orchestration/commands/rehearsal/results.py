@@ -141,7 +141,11 @@ def _untested_retries(fault: Fault, record: FaultRecord, k: int) -> list[str]:
     """Without a quorum, the commit may have been lost, and then its retry does no harm."""
     if fault not in CRASHES:
         return []
-    tested = record.interrupted_commits if k else {}
+    tested = [
+        kind
+        for kind, interrupted in record.interrupted_commits.items()
+        if k and len(interrupted.values) == interrupted.commits
+    ]
     return [kind.request for kind in record.writes if kind.request not in tested]
 
 

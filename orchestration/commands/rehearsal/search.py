@@ -28,6 +28,8 @@ _INSERTED_ROW: Final = re.compile(rb"(?:insert into .+? values )?\((.*)\);")
 _INSERTED_CELL: Final = re.compile(rb"'(?:[^'\\]+|\\.)*+'|[^,]+")
 # A cell that can be the state of a job: NULL, a flag or a few words, but no time, ID or counter.
 _STATE: Final = re.compile(rb"\\n|(0x0)?\d|[a-z_' ]{0,32}")
+_STATE_IN_JSON: Final = re.compile(rb'"[a-z_]{1,32}": ?(?:"[a-z_ ]{0,32}"|null|true|false)')
+_MAX_MEMBERS: Final = 50
 
 Found = dict[str, Counter[str]]
 """By table, how many of its rows contain each value."""
@@ -60,12 +62,11 @@ def search(values: Collection[str], dump: Iterable[tuple[str, bytes]]) -> Findin
     return Findings(dict(found), traits)
 
 
-def values_in(data: bytes, values: Collection[str]) -> set[str]:
-    """Return those of a few values that occur in a message or a log, as text or in binary."""
-    if not values:
-        return set()
+def occurrences(data: bytes, values: Collection[str]) -> Counter[str]:
+    """Count those of a few values that occur in a message or a log, as text or in binary."""
     text = _plain(data) + data.hex().encode()
-    return {value for value in values if any(form in text for form in _forms(value))}
+    counts = {value: sum(map(text.count, _forms(value))) for value in values}
+    return Counter({value: count for value, count in counts.items() if count})
 
 
 def _traits(table: str, row: bytes) -> Iterator[Trait]:
@@ -75,6 +76,8 @@ def _traits(table: str, row: bytes) -> Iterator[Trait]:
     for column, cell in enumerate(cells, 1):
         if _STATE.fullmatch(cell):
             yield Trait(table, column, "null" if cell == rb"\n" else cell.decode())
+        for member in _STATE_IN_JSON.findall(cell.replace(b"\\", b""))[:_MAX_MEMBERS]:
+            yield Trait(table, column, member.decode())
 
 
 def _plain(text: bytes) -> bytes:

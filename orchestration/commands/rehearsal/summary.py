@@ -40,8 +40,8 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
         app_exit_code: None unless the application exited.
         app_lost, app_duplicates: the sums over ``writes``. Each is None instead of 0 if a check
             was not possible, which for duplicates includes untested retries.
-        untested_retries: in a crash of the primary, the kinds in ``writes`` for which no
-            replicated commit lost its response.
+        untested_retries: in a crash of the primary, the kinds in ``writes`` of which not every
+            commit was interrupted. With k=0, these are all.
         writes: one per kind of request that names stored values.
         waited_s: for how long the application was watched after the outage.
         exited_processes: the command lines of processes that exited and were not replaced.

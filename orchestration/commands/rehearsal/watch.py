@@ -17,8 +17,10 @@ from orchestration.commands.rehearsal.records import (
     LINGER_S,
     Connections,
     FaultRecord,
+    Interrupted,
     RehearsalPlan,
 )
+from orchestration.commands.rehearsal.retries import interrupt_commits
 from orchestration.commands.rehearsal.signs import Signs
 from orchestration.commands.rehearsal.writes import has_controls, recurring_kinds
 from orchestration.config.rehearsal import CRASHES, Fault
@@ -35,10 +37,12 @@ MAX_BASELINE_FAILURES: Final = 5
 # A login takes at most this many requests and responses.
 LOGIN_EXCHANGES: Final = 4
 QUERY_TIMEOUT_S: Final = 10.0
-# The first request waits meanwhile, which can add this much to the application's downtime.
-FURTHER_COMMITS_S: Final = 1.0
 # How much longer the baseline can take if writes that name values are slow or rare.
 CONTROLS_TIMEOUT_S: Final = 15.0
+_EMPTY: Final = (
+    "The database starts empty, so --init or --app must create the tables in DATABASE_NAME, and "
+    "every account that requests or triggers need."
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,8 +83,10 @@ class Watch:
                 self.load.longest_warm_up_s + LONGEST_SETUP_NS / NS_PER_S,
             )
         except QuorumeterError as problem:
-            hint = "" if address.accepted else "The application has not connected to DATABASE_URL. "
-            raise ApplicationError(f"{problem} {hint}{self.app.last_lines()}") from problem
+            hint = (
+                _EMPTY if address.accepted else "The application has not connected to DATABASE_URL."
+            )
+            raise ApplicationError(f"{problem} {hint} {self.app.last_lines()}") from problem
         self._check_is_running()
         if is_unused():
             raise self.app.unused_database_error()
@@ -115,30 +121,24 @@ class Watch:
         for (kind, error), times in outcomes.items():
             if times >= MAX_BASELINE_FAILURES and not outcomes[kind, ""]:
                 raise ApplicationError(
-                    f"Every {kind} failed even before the fault ({error}). The database starts "
-                    "empty, so create its tables and users with --init or in --app. "
+                    f"Every {kind} failed even before the fault ({error}). {_EMPTY} "
                     + self.app.last_lines()
                 )
 
-    def _await_commits(self) -> dict[str, str]:
-        """Drop the response to one commit of each kind of request, and return their values."""
+    def _await_commits(self) -> dict[str, Interrupted]:
         if not (kinds := recurring_kinds(self.run)):
             return {}
-        address, wait = self.deployment.address, self.monitor.wait
+        address = self.deployment.address
         transaction_end = find(self.run.manifest.plan.engine).transaction_end
         with self.load.announcing_values() as new_values:
             commits = Commits(new_values, self.deployment.servers.end_of_log, transaction_end)
             address.cut_commits(commits)
             try:
-                # After the rarest kind, the others are the most likely to come in time.
-                for wanted in (kinds[:1], kinds):
-                    commits.wanted = wanted
-                    wait(lambda: bool(commits.found), QUERY_TIMEOUT_S)
-                if self.plan.k:  # otherwise, the pause could let the followers catch up
-                    wait(lambda: len(commits.found) == len(kinds), FURTHER_COMMITS_S)
+                return interrupt_commits(
+                    commits, self.run, kinds, self.monitor.wait, has_quorum=self.plan.k > 0
+                )
             finally:
                 address.cut_commits(None)
-        return commits.found
 
     def _await_query(self) -> None:
         """Return while the application waits for a response that it will never get, of any kind."""

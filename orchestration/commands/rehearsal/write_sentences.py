@@ -28,8 +28,9 @@ _OBSTACLES: Final[Mapping[Obstacle, Caution]] = {
     "not-searched": Caution("the search of the database did not finish"),
 }
 _NO_COMMIT: Final = Caution(
-    "no response to one of its commits was dropped",
-    "Raise `--users`, or rehearse with a stored value in only this request.",
+    "one of its commits could not be interrupted",
+    "Each interrupted commit occupies a user and a connection, so raise `--users` and the "
+    "application's workers, or name a stored value in fewer requests.",
 )
 _NO_QUORUM: Final = Caution("with k=0 a commit need not survive the crash", "Use `--k 1` for that.")
 
@@ -84,6 +85,8 @@ def places(faults: Sequence[FaultResult]) -> Iterator[str]:
 def findings(writes: CheckedWrites) -> Iterator[Caution]:
     total = f"{writes.acknowledged:,} acknowledged {code(writes.request)}"
     tables = series(map(code, writes.tables)) or "the database"
+    lost_in = series(map(code, writes.lost_in)) or tables
+    duplicated_in = series(map(code, writes.duplicated_in)) or tables
     if writes.lost:
         remedy = ""
         if writes.found_in:
@@ -93,13 +96,20 @@ def findings(writes: CheckedWrites) -> Iterator[Caution]:
             )
         examples = series(map(code, writes.lost_values))
         yield Caution(
-            f"{writes.lost:,} of {total} did not reach {tables}, such as {examples}.", remedy
+            f"{writes.lost:,} of {total} did not reach {lost_in}, such as {examples}.", remedy
         )
     if writes.duplicates:
         yield Caution(
-            f"{writes.duplicates:,} {code(writes.request)} reached {tables} twice, such as "
+            f"{writes.duplicates:,} {code(writes.request)} reached {duplicated_in} twice, such as "
             f"{series(map(code, writes.duplicated_values))}.",
             "A commit can succeed although its connection fails, so a retry needs a unique key.",
+        )
+    intact = [table for table in writes.stored_in if table not in writes.tables]
+    if writes.tables and intact:
+        yield Caution(
+            f"All values of {code(writes.request)} are as usual in {series(map(code, intact))}.",
+            f"If {tables} may differ, as a log of attempts does, name a value that is not stored "
+            "there.",
         )
     if trait := writes.backlog:
         sign = f"a row in {code(trait.table)}"

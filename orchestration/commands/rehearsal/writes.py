@@ -21,7 +21,7 @@ from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
 from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.task_exceptions import attribute_exceptions
-from orchestration.commands.rehearsal.records import CheckedWrites, Obstacle, Trait
+from orchestration.commands.rehearsal.records import CheckedWrites, Interrupted, Obstacle, Trait
 from orchestration.commands.rehearsal.search import MIN_CORE, Found, Traits, core_of, search
 from orchestration.load.contract.request_log import Line, Response
 
@@ -78,18 +78,18 @@ def successes(run: DrillRun) -> Iterator[Response]:
 
 def has_controls(run: DrillRun) -> bool:
     """Whether the baseline so far is long enough for each kind of request that names values."""
-    return all(map(_are_enough, _named_writes(run).values()))
+    return all(map(_are_enough, named_writes(run).values()))
 
 
 def recurring_kinds(run: DrillRun) -> list[str]:
     """Return the kinds of request whose tasks name values that can be found, the rarest first."""
-    by_kind = _named_writes(run)
+    by_kind = named_writes(run)
     obstacles = find_obstacles(by_kind)
     kinds = [kind for kind in by_kind if kind not in obstacles and not by_kind[kind][-1].is_setup]
     return sorted(kinds, key=lambda kind: len(by_kind[kind]))
 
 
-def _named_writes(run: DrillRun) -> dict[str, list[Response]]:
+def named_writes(run: DrillRun) -> dict[str, list[Response]]:
     by_kind = defaultdict[str, list[Response]](list)
     for success in successes(run):
         if success.stored:
@@ -104,27 +104,28 @@ def _are_enough(before: Sequence[Response]) -> bool:
 def before_search(run: DrillRun) -> list[CheckedWrites]:
     """Return the results that stand if `check` fails or is interrupted."""
     (fault,) = run.events(Round)
-    return [judge(writes, {}, fault, "not-searched") for writes in _named_writes(run).values()]
+    return [judge(writes, {}, fault, "not-searched") for writes in named_writes(run).values()]
 
 
 def check(
     run: DrillRun,
     dump: Callable[[], Iterable[tuple[str, bytes]]],
     timeout_s: float,
-    interrupted: Mapping[str, str],
+    interrupted: Mapping[str, Interrupted],
 ) -> list[CheckedWrites]:
     """Search the database until no work is outstanding, because a queue may do it later."""
     (fault,) = run.events(Round)
-    by_kind = _named_writes(run)
+    by_kind = named_writes(run)
     obstacles = find_obstacles(by_kind)
     values = {write.stored for kind in by_kind.keys() - obstacles for write in by_kind[kind]}
-    values |= {interrupted[kind] for kind in interrupted.keys() - obstacles}
+    unanswered = {kind: interrupted[kind].values for kind in interrupted.keys() - obstacles}
+    values.update(*unanswered.values())
     deadline_s = time.monotonic() + timeout_s
     while True:
         found, traits = search(values, dump() if values else ())
         results = []
         for kind, writes in by_kind.items():
-            result = judge(writes, found, fault, obstacles.get(kind), interrupted.get(kind))
+            result = judge(writes, found, fault, obstacles.get(kind), unanswered.get(kind, ()))
             if result.lost == 0:
                 result = replace(result, backlog=find_backlog(writes, traits, fault))
             results.append(result)
@@ -165,13 +166,13 @@ def judge(
     found: Found,
     fault: Round,
     obstacle: Obstacle | None = None,
-    interrupted: str | None = None,
+    interrupted: Sequence[str] = (),
 ) -> CheckedWrites:
     """Judge the acknowledged requests of one kind, which are in the order in which they ended.
 
     Args:
-        interrupted: the value whose commit got no response. A retry may have duplicated it even
-            if its request failed.
+        interrupted: the values whose commits got no response. A retry may have duplicated one
+            even if its request failed.
     """
     result = CheckedWrites(
         request=writes[0].name,
@@ -184,16 +185,21 @@ def judge(
     )
     if obstacle:
         return result
-    before = [write for write in writes if write.end_ns < fault.start_ns]
+    before = [
+        write
+        for write in writes
+        if write.end_ns < fault.start_ns and write.stored not in interrupted
+    ]
     if not (places := _places(writes, before, found)):
         return replace(result, obstacle="not-kept" if _are_enough(before) else "too-few")
     values = [write.stored for write in writes]
     lost = [value for value in values if any(place.is_lost(value) for place in places)]
-    if interrupted and interrupted not in values:
-        values.append(interrupted)
+    values += sorted(set(interrupted).difference(values))
     duplicated = [value for value in values if any(place.is_duplicate(value) for place in places)]
-    stored_in = [table for place in places for table in place.tables]
-    varying_in = [table for place in places if not place.usual_rows for table in place.tables]
+    stored_in = _tables(places)
+    varying_in = _tables(place for place in places if not place.usual_rows)
+    lost_in = _tables(place for place in places if any(map(place.is_lost, lost)))
+    duplicated_in = _tables(place for place in places if any(map(place.is_duplicate, duplicated)))
     return replace(
         result,
         lost=len(lost),
@@ -202,16 +208,17 @@ def judge(
         duplicated_values=duplicated[:MAX_EXAMPLES],
         stored_in=stored_in,
         varying_in=varying_in,
-        tables=[
-            table
-            for place in places
-            if any(map(place.is_lost, lost)) or any(map(place.is_duplicate, duplicated))
-            for table in place.tables
-        ],
+        lost_in=lost_in,
+        duplicated_in=duplicated_in,
+        tables=sorted({*lost_in, *duplicated_in}),
         found_in=[
             table for table in sorted(found.keys() - stored_in) if any(map(found[table].get, lost))
         ],
     )
+
+
+def _tables(places: Iterable[_Place]) -> list[str]:
+    return [table for place in places for table in place.tables]
 
 
 def _places(writes: Sequence[Response], before: Sequence[Response], found: Found) -> list[_Place]:

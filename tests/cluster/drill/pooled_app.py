@@ -7,7 +7,8 @@
 - ``elsewhere`` ignores DATABASE_URL.
 - ``late`` is naive, and responds before it stores an order.
 - ``retrying`` is careful, and repeats a write until it succeeds.
-- ``idempotent`` is like it, but skips an order that exists.
+- ``noting`` is like it, but commits the value in another table before and after, without a retry.
+- ``idempotent`` is like ``retrying``, but skips an order that exists.
 - ``canceling`` is careful, and cancels a statement after two seconds.
 - ``stalling`` is careful, and marks orders as sent in a thread, which ends at its first error.
 - ``deleting`` is careful, and deletes every fifth order again.
@@ -24,6 +25,7 @@ import sys
 import threading
 import time
 from contextlib import suppress
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from queue import SimpleQueue
@@ -102,7 +104,7 @@ def store(note):
         time.sleep(0.2)
         if found := WRITES.execute("SELECT 1 FROM orders WHERE note = %s", note):
             has_worked = found.rowcount or WRITES.execute(insert, note)
-    if STYLE == "retrying" and not has_worked:
+    if STYLE in {"retrying", "noting"} and not has_worked:
         while not (has_worked := WRITES.execute(insert, note)):
             time.sleep(0.2)
         if WRITES.execute("SELECT 1 FROM orders WHERE note = %s", note).rowcount > 1:
@@ -122,6 +124,9 @@ class Handler(BaseHTTPRequestHandler):
             self._respond(has_worked=True)
             if not store(note):
                 log(".lost", note)
+        elif STYLE == "noting":
+            add_job = partial(WRITES.execute, "INSERT INTO jobs VALUES (%s)", note)
+            self._respond(add_job() and store(note) and add_job())
         elif self._respond(STYLE == "elsewhere" or store(note)):
             log("", time.time())
 

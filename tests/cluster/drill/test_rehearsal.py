@@ -14,12 +14,13 @@ def test_pool_that_stays_on_a_read_only_server_fails(require_server, tmp_path):
     assert rehearsal.faults["read-only"]["app_lost"] == 0
 
 
-def test_unsafe_retry_among_many_reads_fails_also_with_a_publication(require_server, tmp_path):
+def test_unsafe_retry_among_reads_and_other_commits_fails_also_with_a_publication(
+    require_server, tmp_path
+):
     require_server("postgres")
     schema = f"{SCHEMA} CREATE PUBLICATION everything FOR ALL TABLES;"
-    rehearsal = Rehearsal(tmp_path, "retrying", "--faults=crash", schema=schema, users=MOSTLY_READS)
+    rehearsal = Rehearsal(tmp_path, "noting", "--faults=crash", schema=schema, users=MOSTLY_READS)
     assert "reached `public.orders` twice" in rehearsal.run(exit_code=1)
-    assert rehearsal.faults["crash"]["untested_retries"] == []
 
 
 def test_application_with_another_database_is_stopped_before_any_fault(require_server, tmp_path):

@@ -38,7 +38,7 @@ def storing(lost=0, duplicates=0, obstacle=None, *, is_interrupted=True, found=(
         writes["lost_values"] = ["first"] * lost
         writes["duplicated_values"] = ["second"] * (duplicates or 0)
         writes |= {"stored_in": ["orders"], **dict(found)}
-    interrupted = {"POST /orders": "third"} if is_interrupted else {}
+    interrupted = {"POST /orders": {"commits": 1 if is_interrupted else 2, "values": ["third"]}}
     return Behavior(record={"writes": [writes], "interrupted_commits": interrupted}, **behavior)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.commands.rehearsal.commits import Commits
-from orchestration.commands.rehearsal.search import values_in
+from orchestration.commands.rehearsal.search import occurrences
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.rehearsal import ENGINES
 from orchestration.engines.interface.context import ClusterContext
@@ -32,14 +32,6 @@ ON_MYSQL = (
     "CREATE FUNCTION store(note text) RETURNS int DETERMINISTIC "
     "BEGIN INSERT INTO notes VALUES (note); RETURN 1; END"
 )
-
-
-class OnlyFinding(Commits):
-    """Lets the response through, so that the test can go on."""
-
-    def is_commit(self, connection, response):
-        super().is_commit(connection, response)
-        return False
 
 
 @contextmanager
@@ -68,29 +60,27 @@ def test_only_the_commit_of_a_value_is_found(engine, require_server, tmp_path):
     ):
 
         def finds(script, value):
-            """Yield whether the commit has been found after each statement."""
+            """Yield the number of commits after each statement."""
             sent = iter([("POST /notes", value)])
-            commits = OnlyFinding(lambda: sent, cluster.end_of_log, cluster.engine.transaction_end)
-            commits.wanted = ["POST /notes"]
+            commits = Commits(lambda: sent, cluster.end_of_log, cluster.engine.transaction_end)
             address.cut_commits(commits)
             for statement in script:
                 with suppress(psycopg.DataError):
                     cursor.execute(statement, [value] * statement.count("%s"))
                 # On PostgreSQL, this also flushes the log of the open transaction.
                 other.execute("INSERT INTO notes VALUES ('other')")
-                yield bool(commits.found)
+                yield commits.counts[value]
 
         cursor.execute("CREATE TABLE notes (note text)")
         cursor.execute(ON_POSTGRES if engine == "postgres" else ON_MYSQL)
         for script in SCRIPTS:
             value = uuid4().hex
-            assert [*finds(script, value)] == [False] * (len(script) - 1) + [True], script
-            assert not any(finds([LOOK], value))
+            assert [*finds(script, value)] == [0] * (len(script) - 1) + [1], script
+            assert [*finds([LOOK, INSERT, LOOK, INSERT], value)] == [0, 1, 1, 2]
         assert not any(finds(["BEGIN", INSERT, "SELECT 1 / 0", "ROLLBACK", LOOK], uuid4().hex))
 
 
 def test_value_is_found_as_text_and_in_binary():
     value, other = "0123456789abcdef" * 2, "f" * 32
     for form in (value.encode(), str(UUID(value)).upper().encode(), UUID(value).bytes):
-        assert values_in(b"\x07" + form + b"\0", [value, other]) == {value}
-    assert values_in(value.encode(), []) == set()
+        assert occurrences(b"\x07" + form + b"\0", [value, other]).keys() == {value}

@@ -45,6 +45,11 @@ from tests.orchestration.commands.rehearsal.simulated import (
         (Behavior(), ("recovered", None, 0), "writes were not checked"),
         (storing(lost=1), ("recovered", None, 1), "did not reach `orders`, such as `first`"),
         (storing(duplicates=2), ("recovered", None, 1), "The application stored 2 writes twice"),
+        (
+            storing(lost=1, found={"stored_in": ["orders", "bills"]}),
+            ("recovered", None, 1),
+            "as usual in `bills`",
+        ),
         (storing(obstacle="not-kept"), ("recovered", None, 0), "cannot be checked"),
         (storing(obstacle="not-searched"), ("inconclusive", None, 2), "search of the database"),
         (
@@ -122,7 +127,7 @@ PENDING = {"table": "orders", "column": 3, "content": "pending"}
     ("behavior", "counts", "cell", "note"),
     [
         (storing(), (0, 0), "all 200 stored", "were found in `orders`"),
-        (storing(is_interrupted=False), (0, None), "200 found; retries not tested", "no response"),
+        (storing(is_interrupted=False), (0, None), "200 found; retries not tested", "interrupted"),
         (
             storing(duplicates=None, found={"varying_in": ["items"]}),
             (0, None),

@@ -120,6 +120,11 @@ def test_requests_before_the_fault_are_the_control(found, expected):
     assert (result.obstacle, result.lost, result.duplicates) == expected
 
 
+def test_each_finding_has_its_own_tables():
+    result = judge(WRITES, {"audit": rows(without=[60]), "notes": rows(twice=[70])}, FAULT)
+    assert (result.lost_in, result.duplicated_in) == (["audit"], ["notes"])
+
+
 def test_one_countable_table_does_not_vouch_for_another():
     result = judge(WRITES, {"keys": rows(), "notes": rows(twice=[20, 70])}, FAULT)
     assert (result.duplicates, result.varying_in) == (None, ["notes"])
@@ -127,7 +132,7 @@ def test_one_countable_table_does_not_vouch_for_another():
 
 @pytest.mark.parametrize(("times", "duplicates"), [(0, 0), (1, 0), (2, 1)])
 def test_interrupted_commit_can_be_duplicated_although_its_request_failed(times, duplicates):
-    result = judge(WRITES, {"notes": rows() + Counter(failed=times)}, FAULT, None, "failed")
+    result = judge(WRITES, {"notes": rows() + Counter(failed=times)}, FAULT, None, ["failed"])
     assert (result.lost, result.duplicates) == (0, duplicates)
 
 
@@ -141,10 +146,15 @@ def test_interrupted_commit_can_be_duplicated_although_its_request_failed(times,
             "INSERT INTO `jobs` VALUES ('a\\',{}',0);",
             Trait("jobs", 2, "0"),
         ),
+        (
+            '{{"id": "{}", "sent": true}}',
+            '{{"id": "{}", "sent": false}}',
+            Trait("jobs", 1, '"sent": false'),
+        ),
         ("", "{}\tnew", Trait("jobs")),
         ("{}\tdone\t12:00\tworker-17", "{}\tdone\t12:01\tworker-18", None),
     ],
-    ids=["status", "no time", "statement", "outbox", "healthy"],
+    ids=["status", "no time", "statement", "json", "outbox", "healthy"],
 )
 def test_backlog_is_what_all_later_writes_have(before, after, expected):
     def backlog(unfinished):
