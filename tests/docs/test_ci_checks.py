@@ -23,7 +23,7 @@ def ci():
 def test_change_is_checked_whatever_the_commit(ci):
     change = {"orchestration/commands/rehearsal/watch.py": 30, "kv_app/api/ops.py": 2}
     firsts = {next(ci.choose(change, turn)).name for turn in range(len(ci.CHECKS))}
-    assert firsts == {"rehearsals:test_faults", "rehearsals:test_writes"}
+    assert firsts == {f"rehearsals:test_{name}" for name in ("faults", "healthy", "writes")}
 
 
 def test_without_a_covered_change_all_checks_take_turns(ci):
