@@ -105,7 +105,8 @@ class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
         lost_in, duplicated_in: the two parts of ``tables``.
         stored_in, varying_in: the tables that keep its values, and those of them in which
             duplicates cannot be counted, because the number of rows varies.
-        backlog: what distinguishes all writes after the fault from the oldest ones, or None.
+        backlog: what distinguishes many writes after the fault from the oldest ones, or None.
+        stuck: what distinguishes some writes around the fault from older and newer ones, or None.
     """
 
     request: str
@@ -123,6 +124,7 @@ class CheckedWrites(msgspec.Struct, frozen=True, kw_only=True):
     stored_in: list[str] = []
     varying_in: list[str] = []
     backlog: Trait | None = None
+    stuck: Trait | None = None
 
 
 class Interrupted(msgspec.Struct, frozen=True):

@@ -123,7 +123,7 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
             write_sentences.HOW_TO_CHECK,
         )
     if places := " ".join(write_sentences.places(summary.faults)):
-        yield Caution(places, mark="Checked:")
+        yield Caution(places, "Rows without such a value were not checked.", mark="Checked:")
     if any(fault.diagnosis not in {None, "reads-stopped"} for fault in summary.faults):
         page = code(str(manual_folder() / "reference" / "pools.md"))
         yield Caution(f"{page} has tested settings for common drivers.", mark="Fixes:")

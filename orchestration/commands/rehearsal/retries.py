@@ -23,14 +23,17 @@ def interrupt_commits(
 
     Args:
         kinds: the rarest first. After that one, the others are the most likely to come in time.
+        has_quorum: if not, only a first commit is interrupted. Slowing the application further
+            would let the followers catch up, and hide a loss.
     """
-    wait(lambda: _usual_commits(commits, run).keys() >= set(kinds), COMMIT_TIMEOUT_S)
+    if has_quorum:
+        wait(lambda: _usual_commits(commits, run).keys() >= set(kinds), COMMIT_TIMEOUT_S)
     usual = dict.fromkeys(kinds, 1) | _usual_commits(commits, run)
     steps = [Step(kind, number) for kind in kinds for number in range(usual[kind], 0, -1)]
     for wanted in (steps[:1], steps):
         commits.wanted = wanted
         wait(lambda: bool(commits.found), COMMIT_TIMEOUT_S)
-    if has_quorum:  # otherwise, the pause could let the followers catch up, and hide a loss
+    if has_quorum:
         wait(lambda: len(commits.found) == len(steps), FURTHER_COMMITS_S)
     commits.wanted = ()
     found = commits.found.copy()

@@ -131,7 +131,7 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
         for kind in self.writes:
             if quantity == "app_lost":
                 counts.append(kind.lost)
-                is_partial = kind.backlog is not None
+                is_partial = bool(kind.backlog or kind.stuck)
             else:
                 counts.append(self.duplicates_of(kind))
                 is_partial = bool(kind.varying_in)

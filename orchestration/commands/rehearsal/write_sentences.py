@@ -59,7 +59,7 @@ def outcome(result: FaultResult) -> str:
     }
     findings = [f"{number:,} of {total:,} {fate}" for fate, number in counts.items() if number]
     gaps = []
-    if any(writes.backlog for writes in checked):
+    if any(writes.backlog or writes.stuck for writes in checked):
         gaps.append("some look unfinished")
     if any(writes.duplicates is None for writes in checked):
         gaps.append("duplicates not checked")
@@ -111,14 +111,17 @@ def findings(writes: CheckedWrites) -> Iterator[Caution]:
             f"If {tables} may differ, as a log of attempts does, name a value that is not stored "
             "there.",
         )
-    if trait := writes.backlog:
+    if trait := writes.backlog or writes.stuck:
+        name = code(writes.request)
+        which = f"Many {name} after" if writes.backlog else f"Some {name} from around"
         sign = f"a row in {code(trait.table)}"
         if trait.column:
             content = code(trait.content) if trait.content else "an empty text"
             sign = f"{content} in column {trait.column} of {code(trait.table)}"
         yield Caution(
-            f"Every {code(writes.request)} after the fault still has {sign}, unlike the oldest.",
-            "If that marks unfinished work, check its worker, or raise `--timeout`.",
+            f"{which} the fault still have {sign}, unlike the oldest.",
+            "If that marks unfinished work, check that its worker resumes, and repeats the jobs "
+            "that were interrupted.",
         )
 
 

@@ -21,8 +21,9 @@ from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
 from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.task_exceptions import attribute_exceptions
-from orchestration.commands.rehearsal.records import CheckedWrites, Interrupted, Obstacle, Trait
-from orchestration.commands.rehearsal.search import MIN_CORE, Found, Traits, core_of, search
+from orchestration.commands.rehearsal.records import CheckedWrites, Interrupted, Obstacle
+from orchestration.commands.rehearsal.search import MIN_CORE, Found, core_of, search
+from orchestration.commands.rehearsal.unfinished import find_backlog, find_stuck
 from orchestration.load.contract.request_log import Line, Response
 
 MIN_CONTROLS: Final = 5
@@ -127,24 +128,16 @@ def check(
         for kind, writes in by_kind.items():
             result = judge(writes, found, fault, obstacles.get(kind), unanswered.get(kind, ()))
             if result.lost == 0:
-                result = replace(result, backlog=find_backlog(writes, traits, fault))
+                result = replace(
+                    result,
+                    backlog=find_backlog(writes, traits, fault),
+                    stuck=find_stuck(writes, traits, fault),
+                )
             results.append(result)
         is_complete = not any(result.lost or result.backlog for result in results)
         if is_complete or time.monotonic() > deadline_s:
             return results
         time.sleep(SEARCH_EVERY_S)
-
-
-def find_backlog(writes: Sequence[Response], traits: Traits, fault: Round) -> Trait | None:
-    """Return what all writes after the fault have and the oldest do not, such as "pending"."""
-    before = [write for write in writes if write.end_ns < fault.start_ns]
-    # A worker that stopped in the fault may not have reached the newer ones.
-    oldest = before[: max(len(before) // 4, MIN_CONTROLS)]
-    after = [traits[write.stored] for write in writes if write.start_ns > fault.end_ns]
-    if len(after) < MIN_CONTROLS:
-        return None
-    new = set.intersection(*after).difference(*(traits[write.stored] for write in oldest))
-    return min(new, default=None)
 
 
 def find_obstacles(by_kind: Mapping[str, Sequence[Response]]) -> dict[str, Obstacle]:

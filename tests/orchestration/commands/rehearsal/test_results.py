@@ -140,6 +140,7 @@ PENDING = {"table": "orders", "column": 3, "content": "pending"}
             "200 found; some look unfinished",
             "`pending` in column 3 of `orders`",
         ),
+        (storing(found={"stuck": PENDING}), (None, 0), "200 found; some look unfinished", "around"),
         (storing(obstacle="short"), (None, None), "not checked", "cannot be checked"),
     ],
 )

@@ -15,7 +15,8 @@ from orchestration.commands.drill.records import Round
 from orchestration.commands.rehearsal.records import Trait
 from orchestration.commands.rehearsal.search import search
 from orchestration.commands.rehearsal.signs import Processes
-from orchestration.commands.rehearsal.writes import find_backlog, find_obstacles, judge
+from orchestration.commands.rehearsal.unfinished import find_backlog, find_stuck
+from orchestration.commands.rehearsal.writes import find_obstacles, judge
 from orchestration.engines.base import dump
 from orchestration.engines.postgres.local import DUMPED_TABLE
 from orchestration.errors import ClusterError
@@ -156,7 +157,7 @@ def test_interrupted_commit_can_be_duplicated_although_its_request_failed(times,
     ],
     ids=["status", "no time", "statement", "json", "outbox", "healthy"],
 )
-def test_backlog_is_what_all_later_writes_have(before, after, expected):
+def test_backlog_is_what_many_later_writes_have(before, after, expected):
     def backlog(unfinished):
         text = "\n".join(
             (after if number in unfinished else before).format(value)
@@ -166,6 +167,25 @@ def test_backlog_is_what_all_later_writes_have(before, after, expected):
 
     assert backlog(range(30, 100)) == expected
     assert backlog(range(90, 100)) is None  # a worker that only lags
+    assert backlog([number for number in range(50, 100) if number % 5]) == expected
+
+
+@pytest.mark.parametrize(
+    ("cells", "numbers", "expected"),
+    [
+        ("running\t1\t\\N", [49, 99], Trait("jobs", 2, "running")),
+        ("running\t1\t\\N", [98, 99], None),
+        ("done\t2\tconnection lost", [49], None),
+        ("refused\t1\t\\N", range(0, 100, 7), None),
+    ],
+    ids=["stuck", "in progress", "repeated", "usual"],
+)
+def test_stuck_job_has_a_state_that_older_and_newer_ones_lack(cells, numbers, expected):
+    text = "\n".join(
+        f"{value}\t" + (cells if number in numbers else "done\t1\t\\N")
+        for number, value in enumerate(VALUES)
+    )
+    assert find_stuck(WRITES, search(VALUES, [("jobs", text.encode())]).traits, FAULT) == expected
 
 
 def test_few_requests_before_the_fault_are_no_control():
