@@ -377,7 +377,7 @@ def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None
     try:
         monitor.warm_up()
         if plan.trigger:
-            monitor.run_rounds()
+            monitor.run_rounds(guard.held)
         else:
             monitor.watch()
     except Interrupted as stop:

@@ -21,7 +21,7 @@ from orchestration.commands.drill.reader import Reader
 from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, Prompt, Setting, size
 from orchestration.commands.drill.sentences import SYMPTOMS, short_name
 from orchestration.commands.drill.series import LEAD_NS
-from orchestration.commands.drill.trigger import output_of, run_trigger
+from orchestration.commands.drill.trigger import Held, output_of, run_trigger
 from orchestration.commands.drill.writers import Writers
 from orchestration.config.target import mask_passwords
 from orchestration.engines.interface.probe import Probe, ProbeError, Symptom
@@ -163,13 +163,13 @@ class Monitor:
         while not self.wait(lambda: time.monotonic() > end_s, plan.settle_s):
             self._record_setting()
 
-    def run_rounds(self) -> None:
+    def run_rounds(self, held: Held) -> None:
         """Run the trigger as often as planned, and wait each time for an outage and its end."""
         plan = self._plan
         self._expect(lambda: self._writers.steady_s >= WARMUP_S, "Writes did not begin", WARMUP_S)
         for number in range(1, plan.times + 1):
             self._record_setting()
-            self._run_round(number)
+            self._run_round(number, held)
 
     def _record_setting(self) -> None:
         """After an outage, read how the leader replicates now. A failure leaves that unknown."""
@@ -184,12 +184,12 @@ class Monitor:
                 with suppress(ProbeError):
                     self._run.add(reading.result())
 
-    def _run_round(self, number: int) -> None:
+    def _run_round(self, number: int, held: Held) -> None:
         writers = self._writers
         settle_s = self._plan.settle_s
         before_ns = self._last_outage_ns()
         self.say(f"Round {number} of {self._plan.times}: running the trigger.")
-        run_trigger(self._run, number, self._probe.secret, self.now_ns, self._wait_in_round)
+        run_trigger(self._run, number, self._probe.secret, self.now_ns, self._wait_in_round, held)
         self.say("The trigger has finished.")
         if self._plan.expect != "no-failover":
             self._expect(

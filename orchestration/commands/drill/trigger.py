@@ -2,6 +2,7 @@
 
 import tempfile
 from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -18,10 +19,11 @@ SHOWN_CHARACTERS: Final = 1_000
 
 Wait = Callable[[Callable[[], bool], float], bool]
 """Waits for a condition with a time limit, and returns whether it holds."""
+Held = Callable[[], AbstractContextManager[None]]
 
 
 def run_trigger(
-    run: DrillRun, number: int, secret: str, now_ns: Callable[[], int], wait: Wait
+    run: DrillRun, number: int, secret: str, now_ns: Callable[[], int], wait: Wait, held: Held
 ) -> None:
     """Run the command in a shell. What it leaves running after a normal exit is not stopped.
 
@@ -30,10 +32,13 @@ def run_trigger(
     """
     plan = run.manifest.plan
     log = _log_path(run, number)
-    with tempfile.TemporaryFile("a+b") as output:
+    with tempfile.TemporaryFile("a+b") as output, ExitStack() as starting:
+        # Until `finally` can stop the command, Ctrl-C would leave it running.
+        starting.enter_context(held())
         start_ns = now_ns()
         child = user_command.start(plan.trigger, {ROUND_VARIABLE: str(number)}, output)
         try:
+            starting.close()
             is_in_time = wait(
                 lambda: child.poll() is not None or size_of(output) > MAX_OUTPUT_BYTES,
                 plan.timeout_s,

@@ -1,10 +1,11 @@
 """Provokes an application's retries, by dropping the responses to its commits before a crash."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from statistics import median_low
 from typing import Final
 
 from orchestration.commands.drill.records import DrillRun
+from orchestration.commands.drill.trigger import Wait
 from orchestration.commands.rehearsal.commits import Commits, Step
 from orchestration.commands.rehearsal.records import Interrupted
 from orchestration.commands.rehearsal.writes import named_writes
@@ -12,8 +13,6 @@ from orchestration.commands.rehearsal.writes import named_writes
 COMMIT_TIMEOUT_S: Final = 10.0
 # The first request waits meanwhile, which can add this much to the application's downtime.
 FURTHER_COMMITS_S: Final = 2.0
-
-Wait = Callable[[Callable[[], bool], float], bool]
 
 
 def interrupt_commits(

@@ -4,6 +4,7 @@ import os
 import signal
 import sys
 import time
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,7 +15,7 @@ from orchestration import shell
 from orchestration.commands.drill import trigger
 from orchestration.errors import QuorumeterError
 from orchestration.system import user_command
-from orchestration.system.interrupt import Interrupted
+from orchestration.system.interrupt import Interrupted, SignalGuard
 from tests.cluster.drill.drills import wait_for
 
 on_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signals")
@@ -39,10 +40,12 @@ def drill(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     rounds = []
 
-    def run(command, wait=lambda condition, _: wait_for(condition, "the trigger")):
+    def run(
+        command, wait=lambda condition, _: wait_for(condition, "the trigger"), held=nullcontext
+    ):
         manifest = SimpleNamespace(plan=SimpleNamespace(engine="kv", trigger=command, timeout_s=5))
         stored = SimpleNamespace(folder=tmp_path, manifest=manifest, add=rounds.append)
-        trigger.run_trigger(stored, 2, SECRET, time.monotonic_ns, wait)
+        trigger.run_trigger(stored, 2, SECRET, time.monotonic_ns, wait, held)
 
     return SimpleNamespace(run=run, rounds=rounds, log=tmp_path / "trigger-2.log")
 
@@ -142,3 +145,18 @@ def test_server_that_the_trigger_starts_keeps_running(drill):
     pid = int(drill.log.read_text("utf-8"))
     assert is_running(pid)
     psutil.Process(pid).kill()
+
+
+@on_posix
+def test_stop_while_the_trigger_starts_does_not_leave_it_running(drill, monkeypatch):
+    children, start = [], user_command.start
+
+    def start_and_interrupt(*arguments):
+        children.append(start(*arguments))
+        signal.raise_signal(signal.SIGTERM)
+        return children[0]
+
+    monkeypatch.setattr(user_command, "start", start_and_interrupt)
+    with SignalGuard() as guard, pytest.raises(Interrupted):
+        drill.run("sleep 20", held=guard.held)
+    assert children[0].poll() is not None
