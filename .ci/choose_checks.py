@@ -60,9 +60,11 @@ CHECKS: Final = (
     Check("journeys:patroni_two", 5, f"{_MEMO} engines/patroni"),
     Check("journeys:patroni_three", 5, f"{_MEMO} engines/patroni"),
     Check("journeys:test_patroni", 7, "engines/patroni crash.sh tests/journeys"),
-    Check("journeys:mysql", 5, f"{_MEMO} engines/mysql"),
-    Check("journeys:mongodb", 5, f"{_MEMO} engines/mongodb"),
+    Check("journeys:mysql]", 5, f"{_MEMO} engines/mysql"),
+    Check("journeys:mongodb]", 5, f"{_MEMO} engines/mongodb"),
     Check("journeys:redis_sentinel", 5, f"{_MEMO} engines/valkey"),
+    Check("journeys:stock-", 10, _MEMO),
+    Check("journeys:imitated-", 8, f"{_MEMO} managers revealed"),
     Check("pools:SQLAlchemy", 4, _POOLS),
     Check("pools:Django", 4, _POOLS),
     Check("pools:psycopg]", 4, _POOLS),  # without the bracket, -k would also select psycopg2

@@ -20,6 +20,9 @@ from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Identity, Relation, identify
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec, DelayModel
+from orchestration.engines.interface.unknown import (
+    known_ack,
+)
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.report.markup import literal
 from orchestration.report.settings import KEY_VALUE_SETTINGS, digest_text, label_of, value_text
@@ -161,7 +164,7 @@ class RunConditions:
             self,
             engine=engine.display_name,
             followers=str(spec.followers),
-            ack=spec.ack or None,
+            ack=known_ack(spec.ack),
             settings=spec.settings if attached else {**defaults, **spec.settings},
             delays=tuple(map(_delay_text, links)) or None,
             zones=tuple(link.zone or "none" for link in links) or None,
@@ -260,7 +263,7 @@ def of_sweep(run: Run) -> RunConditions:
         )
     return replace(
         conditions,
-        ack=series(sorted({row.ack or manifest.ack for row in run.rows})) or None,
+        ack=known_ack(series(sorted({row.ack or manifest.ack for row in run.rows}))),
         engine_version=_version(manifest.engine_version),
     )
 

@@ -34,7 +34,7 @@ from orchestration.findings.configurations import (
 from orchestration.findings.figure import Figure as Latency
 from orchestration.findings.figure import text_of
 from orchestration.findings.foreseen import foreseen
-from orchestration.findings.wording import ack_meaning, load
+from orchestration.findings.wording import ack_meaning_in, hidden_quorum, load
 from orchestration.report import charts as report_charts
 from orchestration.report.document import (
     Caution,
@@ -415,9 +415,9 @@ def _measured(run: Run) -> list[Measured]:
                 engine=f"{name}, {configuration.ack}" if has_several else name,
                 version=manifest.engine_version or str(manifest.versions.get("quorumeter", "")),
                 followers=rows[0].followers,
-                meaning=ack_meaning(configuration.ack, name),
+                meaning=ack_meaning_in(manifest, configuration.ack),
                 waits_for=engine.who_counts(configuration.k, rows[0].engine_settings)
-                if engine
+                if engine and not hidden_quorum(manifest)
                 else "not known",
                 configuration=configuration,
                 client_ms=sum(known_times) / len(known_times) / US_PER_MS if known_times else None,

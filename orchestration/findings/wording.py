@@ -6,6 +6,11 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from orchestration.engines.interface.unknown import (
+    UNKNOWN_ACK,
+    HiddenQuorum,
+    SeenQuorum,
+)
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, decimals_for, exact, fixed, plural
 from orchestration.trials.local_target import is_on_this_machine
@@ -25,12 +30,24 @@ if TYPE_CHECKING:
 # What a run can report in place of one of the engine's levels.
 _OTHER_ACKS: Mapping[str, str] = {
     "mixed": "some nodes have the write on disk (fsync), and others only in memory",
-    "unknown": "unknown, because the cluster did not start",
+    UNKNOWN_ACK: "unknown, because the settings of some servers could not be read",
 }
 
 
 def engine_of(manifest: Manifest) -> Engine:
     return recorded_engine(manifest.cluster.engine)
+
+
+def hidden_quorum(manifest: Manifest) -> HiddenQuorum | None:
+    """Return None if the run's k is known. It is if the run could also set another one."""
+    if any(manifest.settings.quorums):
+        return None
+    return engine_of(manifest).hidden_quorum(manifest.revealed)
+
+
+def seen_quorum(manifest: Manifest, k: int) -> SeenQuorum:
+    """Return what a stored k says about the cluster."""
+    return k or hidden_quorum(manifest) or 0
 
 
 def members(manifest: Manifest, k: int) -> str:
@@ -47,6 +64,12 @@ def ack_meaning(ack: str, engine: str) -> str:
         for level in ack.split(" and ")
     ]
     return texts[0] if len(texts) == 1 else f"{'; or '.join(texts)} (each was measured)"
+
+
+def ack_meaning_in(manifest: Manifest, ack: str = "") -> str:
+    if hidden_quorum(manifest):
+        return "unknown, because the server does not show what a write waits for"
+    return ack_meaning(ack or manifest.ack, manifest.engine)
 
 
 def load(row: TrialRow, noun: str = "request") -> str:
@@ -241,6 +264,8 @@ def footnote(run: Run, how: str = "") -> str:
         followers = count(sizes[-1], engine.follower_noun)
         if len(sizes) > 1:
             followers = f"up to {followers}"
+        if hidden_quorum(manifest):
+            followers = count(sizes[-1], f"visible {engine.follower_noun}")
         how = how or f"Load: {load(first, request_noun(manifest))}, {trials(run.rows)}"
         sentences.append(
             f"Measured on {engine.display_name} with {followers} and {delays(first)}. {how}."
@@ -249,7 +274,7 @@ def footnote(run: Run, how: str = "") -> str:
         sentences.append(f"Workload: {workload(manifest)}.")
     labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}
     where = " ".join(f"{label}: {text}." for label, text in labeled.items() if text)
-    ack = f"Acknowledgment: {ack_meaning(manifest.ack, manifest.engine)}."
+    ack = f"Acknowledgment: {ack_meaning_in(manifest)}."
     return "\n".join(line for line in (" ".join(sentences), ack, where) if line)
 
 

@@ -59,7 +59,7 @@ def acknowledgment(run: Run) -> Prose:
         f"With write quorum k, a write succeeds once k synchronous "
         f"{plural(engine.follower_noun)} have acknowledged it. The "
         f"{engine.leader_noun} does not count toward k. Meaning of an acknowledgment in this run: "
-        f"{wording.ack_meaning(manifest.ack, manifest.engine)}."
+        f"{wording.ack_meaning_in(manifest)}."
     )
     return Prose(
         heading="What an acknowledgment means",

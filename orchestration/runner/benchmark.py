@@ -13,6 +13,9 @@ from orchestration.config import limits
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
 from orchestration.config.scenario import records_bytes, written_bytes
 from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.unknown import (
+    UNKNOWN_ACK,
+)
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
@@ -153,7 +156,7 @@ def begin(
         "scenario": scenario.as_dict(),
         **manifests.cluster_fields(scenario.cluster),
         "seed": scenario.seed,
-        "ack": "unknown",
+        "ack": UNKNOWN_ACK,
         "leader_url": "",
         "planned_trials": planned_trials,
         **more,

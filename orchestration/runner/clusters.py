@@ -67,6 +67,8 @@ def resolve_cluster(
         only_quorums = cluster.only_quorums() if isinstance(cluster, AttachedCluster) else ()
         if request.quorum_command and isinstance(cluster, CountsClientWaits):
             cluster.declared_quorum()  # so that a dry run reports its absence too
+        if isinstance(cluster, AttachedCluster):
+            _refuse_to_vary_hidden_quorum(request, cluster)
         wants_other_k = quorum.is_fixed and request.quorums not in {None, str(quorum.k)}
         if wants_other_k and isinstance(cluster, AttachedCluster) and cluster.how_to_vary():
             raise UsageError(
@@ -79,6 +81,17 @@ def resolve_cluster(
     spec = replace(spec, followers=followers_of(spec.links, quorum.followers, 0))
     is_fixed = quorum.is_fixed or find(spec.engine).axis == "size"
     return ResolvedCluster(spec, quorum.k if is_fixed else None, only_quorums)
+
+
+def _refuse_to_vary_hidden_quorum(request: ClusterRequest, cluster: AttachedCluster) -> None:
+    hidden, quorum = cluster.hidden_quorum(), cluster.quorum()
+    if hidden is None or not hidden.owner or (quorum.followers and not quorum.is_fixed):
+        return
+    if request.quorum_command or request.quorums not in {None, "0"}:
+        raise UsageError(
+            f"{hidden.describe(cluster.engine.follower_noun)} A run cannot change k, so omit --k "
+            f"and --set-quorum to measure the cluster as it is. {cluster.how_to_vary()}".rstrip()
+        )
 
 
 def _refuse_other_quorums(

@@ -58,7 +58,7 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
         grid = {"left": 0.17, "right": 0.98, "top": 0.76, "wspace": 0.08}
         latency, loss = figure.subplots(1, 2, sharey=True, gridspec_kw=grid)
         bars = latency.barh(
-            [label_of(option, advice) + ("" if option.k else "\nasync") for option in options],
+            [label_of(option, advice) + ("" if option.quorum else "\nasync") for option in options],
             [max(cost.added.value, 0) if cost.added else 0 for cost in costs],
             height=0.6,
             color=["white" if cost.mark else BLUE for cost in costs],

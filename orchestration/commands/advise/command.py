@@ -57,7 +57,7 @@ def run(
     report_page(root / FOLDER, "advice.json", advice, page, output)
     memo = root / FOLDER / MEMO
     replace_file(memo, report.memo_text(page).encode())
-    if not is_quiet and advice.recommended_options:
+    if not is_quiet and any(not option.hidden for option in advice.recommended_options):
         print_note(f"Memo with the setting: {memo}")
     elif not is_quiet and advice.existing:
         print_note(f"Memo: {memo}")

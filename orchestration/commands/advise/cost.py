@@ -72,7 +72,7 @@ def cost_of(option: Option, statistic: str, request: str = "") -> Cost:
         wait_ms = option.estimated.wait_ms.get(statistic)
         origin: Origin = "estimated" if option.k else "measured"
         return Cost() if wait_ms is None else Cost(Figure(wait_ms, origin=origin))
-    result = result_of(option.latency, request) if option.latency else None
+    result = result_of(option.latency, request) if option.latency and not option.hidden else None
     if result is None or result.is_handful or statistic not in result.shown_ms:
         return Cost()
     if option.k == 0:

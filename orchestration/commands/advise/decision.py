@@ -12,10 +12,14 @@ from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.runbook import replication_of, runbook_of
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import exact, series
 
 
@@ -30,6 +34,7 @@ class Status(Enum):
     NOT_RECOVERED = "application not recovered", "bad"
     REHEARSAL_FAILED = "a rehearsal failed", "bad"
     REQUESTS_FAILED = "requests failed", "bad"
+    QUORUM_UNKNOWN = "k not known", "doubtful"
     COST_UNKNOWN = "cost not known", "doubtful"
     UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
     REHEARSAL_INCONCLUSIVE = "rehearsal inconclusive", "doubtful"
@@ -48,6 +53,24 @@ class Decision(NamedTuple):
 
 
 def decide(advice: Advice) -> Decision:
+    """A cluster that hides its k always has its say, but sets the result only if it is alone."""
+    unmet = [
+        (option.hidden, option)
+        for option in advice.described_options
+        if option.hidden and option not in advice.recommended_options
+    ]
+    answers = [_as_it_is(k, option, advice) + _bad_news(option, advice) for k, option in unmet]
+    if len(unmet) < len(advice.options) or not unmet:
+        decision = _choose(advice)
+        return decision._replace(headline=" ".join([decision.headline, *answers]))
+    doubts = {doubt for _, option in unmet for doubt in _doubts(option, advice)}
+    if advice.conditions.requirements and not advice.is_open:
+        doubts.add(Status.NONE_QUALIFIES)
+    exit_code = ExitCode.UNKNOWN if advice.is_open else ExitCode.BREACHED
+    return Decision(min(doubts, key=[*Status].index), " ".join(answers), exit_code)
+
+
+def _choose(advice: Advice) -> Decision:
     options = advice.recommended_options
     engines = dict.fromkeys(option.engine for option in advice.options)
     overloads = [text for engine in engines if (text := overload_in_words(advice, engine))]
@@ -91,6 +114,7 @@ def _doubts(option: Option, advice: Advice) -> set[Status]:
         Status.NOT_RECOVERED: not facts.is_recovered,
         Status.REHEARSAL_FAILED: bool(facts.failed_rehearsals),
         Status.REQUESTS_FAILED: facts.has_new_failures,
+        Status.QUORUM_UNKNOWN: isinstance(option.quorum, HiddenQuorum),
         Status.COST_UNKNOWN: not facts.is_cost_known,
         Status.UNPROTECTED_AFTERWARD: facts.is_lowered_by_failover,
         Status.REHEARSAL_INCONCLUSIVE: bool(facts.inconclusive_rehearsals),
@@ -101,10 +125,30 @@ def _doubts(option: Option, advice: Advice) -> set[Status]:
 
 
 def _can_lose_data(option: Option) -> bool:
-    return option.k == 0 or option.protection == MISSED
+    return option.quorum == 0 or option.protection == MISSED
+
+
+def _as_it_is(k: HiddenQuorum, option: Option, advice: Advice) -> str:
+    sentences = [k.describe(recorded_engine(option.engine).follower_noun)]
+    subject = f"the {option.engine} cluster" if advice.has_several_engines else "the cluster"
+    advice = replace(advice, options=advice.options_of(option.engine))
+    if option.protection == MISSED:
+        sentences.append("A drill lost acknowledged writes.")
+    if option.answer == MET:
+        sentences.append(f"As it is, {subject} {_needs(advice)}.")
+    elif option.sustains == MISSED:
+        rate = f"{exact(advice.rate_needed or 0.0)} {advice.rate_unit}"
+        sentences.append(f"As it is, {subject} does not sustain {rate}.")
+    elif advice.conditions.requirements and option.answer == MISSED:
+        sentences.append(f"As it is, {subject} misses your requirements.")
+    elif advice.conditions.requirements:
+        sentences.append(f"It is not known whether {subject} {_needs(advice)}.")
+    return " ".join(sentences)
 
 
 def _recommendation(option: Option, advice: Advice) -> str:
+    if isinstance(option.quorum, HiddenQuorum):
+        return _as_it_is(option.quorum, option, advice)
     policy = policy_of(option, advice)
     title = runbook_of(policy).title or f"Use {replication_of(policy)}"
     where = f" on {option.engine}" if advice.has_several_engines else ""

@@ -89,7 +89,8 @@ def _outcome(drill: Drill, summary: DrillSummary, k: int | None) -> DrillOutcome
 
 def drill_command(subject: Subject, url: str) -> str:
     """Return a drill of this address, with the options of the last drill or else of the sweep."""
-    options: dict[str, object] = {"--expect": "failover"}
+    # A service can fail over to a copy of the disk, which no drill can tell from a restart.
+    options: dict[str, object] = {} if subject.hidden else {"--expect": "failover"}
     failovers = [drill for drill in subject.drills if drill.summary.failovers]
     if subject.drills:
         manifest = (failovers or subject.drills)[-1].manifest

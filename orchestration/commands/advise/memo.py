@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.commands.advise import drills, load, rehearsals
+from orchestration.commands.advise import drills, hidden, load, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
 from orchestration.commands.advise.evidence import DOWNTIME, Ending, of_quantity
 from orchestration.commands.advise.facts import TIGHT_LOSS_BOUND, facts_of
@@ -23,6 +23,9 @@ from orchestration.commands.advise.summary import MET
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.runbook import Policy, candidates_of, runbook_of
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.findings.wording import percent_change
 from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
@@ -67,6 +70,8 @@ def results(advice: Advice) -> Iterator[Result]:
 
 
 def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
+    if isinstance(option.quorum, HiddenQuorum):
+        return hidden.lines(option.quorum, option, advice) | {"Limits": _limits(option, advice)}
     policy = policy_of(option, advice)
     cluster = advice.existing.get(option.engine)
     runbook = runbook_of(policy)
@@ -100,7 +105,7 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
     same_cost = option_with_same_cost(option, advice)
     if same_cost and is_cost_known(option, advice):
         text = _added_latency(same_cost, advice)
-        setting = recorded_engine(option.engine).client_setting(same_cost.k, same_cost.ack)
+        setting = recorded_engine(option.engine).client_setting(same_cost.k, same_cost.ack or "")
         if setting and is_measured_differently(option, advice):
             text += f" with {code(setting)}"
         yield f"{text}." if same_cost is option else f"{text}, as at k={same_cost.k}."
@@ -166,7 +171,7 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     if is_promoted_by_owner and option.k < option.followers:
         yield f"A failover must promote the most up-to-date {policy.engine.follower_noun}."
     is_shown = any(observation.is_loss and observation.k == 0 for observation in first.observations)
-    if not is_shown and not (cluster and cluster.hides_k):
+    if not is_shown and not first.hidden:
         yield "Asynchronous replication risks data loss."
     if not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):
         verb = "are copied outside" if home.keeps_writes else "can still be lost with"
@@ -196,6 +201,8 @@ def _downtime(option: Option, policy: Policy) -> Iterator[str]:
 
 def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Section]]:
     """Return the sections that a page shows, and those that it folds."""
+    if isinstance(option.quorum, HiddenQuorum):
+        return [], []
     policy = policy_of(option, advice)
     runbook = runbook_of(policy)
     prefix = f"{option.engine}: " if advice.has_several_engines else ""

@@ -20,6 +20,9 @@ from orchestration.commands.saturate.results import summarise
 from orchestration.commands.sweep import next_command as after_sweep
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.findings.configurations import HANDFUL, Configuration, configurations_of
 from orchestration.findings.wording import engine_of, piloted_options, rate_noun, request_noun
 from orchestration.report.incidents import failure_in_words, often_failing
@@ -41,7 +44,7 @@ def option_to_drill(advice: Advice, engine: str) -> Option | None:
         if option.engine == engine:
             return option
     options = advice.options_of(engine)
-    return next((option for option in options if option.k and option.answer == UNKNOWN), None)
+    return next((option for option in options if option.quorum and option.answer == UNKNOWN), None)
 
 
 class NextRuns(NamedTuple):
@@ -73,13 +76,8 @@ class NextRuns(NamedTuple):
 
     def for_latency(self, latency: Configuration | None, statistic: str = "mean") -> str:
         run = self.sweep
-        if self.subject.estimate:  # it would outrank a local or a synthetic sweep
-            return (
-                "not measured by the estimate; in staging, run `quorumeter sweep --attach`, and "
-                "pass its folder to `advise`"
-            )
         if run is None:
-            return "not measured; run `quorumeter sweep`"
+            return self._for_first_sweep()
         if latency is None:
             return f"not measured; {self.for_missing_k(run)}"
         if latency.status == "invalid" or self.request in often_failing(latency):
@@ -98,6 +96,16 @@ class NextRuns(NamedTuple):
         if latency.trials == 1:  # a requirement needs an interval too
             longer["--trials"] = TRIAL_COUNTS[0]
         return f"too few samples; {self._repeat_sweep('with longer trials', longer)}"
+
+    def _for_first_sweep(self) -> str:
+        if hidden := self.subject.hidden:
+            return f"not measured; {self._on_hidden(hidden, 'sweep')}"
+        if self.subject.estimate:  # it would outrank a local or a synthetic sweep
+            return (
+                "not measured by the estimate; in staging, run `quorumeter sweep --attach`, and "
+                "pass its folder to `advise`"
+            )
+        return "not measured; run `quorumeter sweep`"
 
     def for_missing_k(self, sweep: Run) -> str:
         """The cost of one k can depend on others, so a local sweep is repeated with all of them.
@@ -169,8 +177,16 @@ class NextRuns(NamedTuple):
             return {"--size": ",".join(str(2 * k + 1) for k in quorums)}
         return {"--k": format_quorums(quorums)}
 
+    @staticmethod
+    def _on_hidden(hidden: HiddenQuorum, command: str) -> str:
+        if command == "chaos" or not hidden.can_sweep:
+            return f"`{command}` cannot run on this cluster"
+        return f"run `quorumeter {command} --attach`"
+
     def _run(self, name: str, quorums: Sequence[int], more: Mapping[str, object]) -> str:
         """Return a clause with another command on the cluster of the sweep, if that was local."""
+        if hidden := self.subject.hidden:
+            return self._on_hidden(hidden, name)
         if self.sweep is None or self.sweep.manifest.cluster.place != "local":
             return f"run `quorumeter {name}` with this k"
         manifest = self.sweep.manifest

@@ -60,7 +60,7 @@ def option_with_same_cost(option: Option, advice: Advice) -> Option | None:
 def is_measured_differently(option: Option, advice: Advice) -> bool:
     """Whether the cost is that of another acknowledgment level than the change sets."""
     policy = policy_of(option, advice)
-    if not option.k or option.ack in {"", policy.ack}:
+    if not option.k or option.ack is None or option.ack == policy.ack:
         return False
     if not policy.is_existing or option.ack not in policy.engine.all_acks:
         return True
@@ -91,7 +91,7 @@ def setting_name(option: Option, advice: Advice) -> str:
     return f"k={option.k}"
 
 
-def leaving_zone(engine: Engine, zones: Mapping[str, str], ack: str) -> int:
+def leaving_zone(engine: Engine, zones: Mapping[str, str], ack: str | None) -> int:
     """Return the least k at which a follower outside the leader's zone acknowledges each write.
 
     Return 0 if there is none, if the engine has no such k, or if it can name such a follower.
@@ -103,7 +103,9 @@ def leaving_zone(engine: Engine, zones: Mapping[str, str], ack: str) -> int:
     layout = Layout(others, zones.get("leader", ""))
     failures = ((k, guarantees(layout, k).leader_zone) for k in range(1, len(others) + 1))
     k = next((k for k, failure in failures if failure and failure.keeps_writes), 0)
-    return k if k in engine.quorums(len(others), [ack]) and not engine.takes_names else 0
+    return (
+        k if k in engine.quorums(len(others), filter(None, [ack])) and not engine.takes_names else 0
+    )
 
 
 def configured_engine(name: str, cluster: ExistingCluster | None) -> Engine:
@@ -112,10 +114,10 @@ def configured_engine(name: str, cluster: ExistingCluster | None) -> Engine:
     return manager if manager.agent_of == name else recorded_engine(name)
 
 
-def recommended_ack(engine: Engine, measured: str, k: int, followers: int) -> str:
+def recommended_ack(engine: Engine, measured: str | None, k: int, followers: int) -> str:
     """Return the ack of the runs, or the engine's own default if that is stronger."""
     if engine.needs_majority:
         return "majority" if measured == "majority" or k <= majority_quorum(followers) else "fsync"
     weakest_first: list[str] = [*engine.all_acks]
     enough = weakest_first[weakest_first.index(engine.default_ack or weakest_first[0]) :]
-    return measured if measured in enough else enough[0]
+    return measured if measured and measured in enough else enough[0]

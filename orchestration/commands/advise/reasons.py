@@ -5,7 +5,7 @@ These clauses draw on the results of the runs. No answer depends on them.
 
 import math
 from collections.abc import Iterator
-from typing import Final, cast
+from typing import Literal, cast
 
 from msgspec.structs import replace
 
@@ -13,6 +13,7 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
     DOWNTIMES,
+    FURTHER_LOSSES,
     LATENCIES,
     LOSS_EVENTS,
     LOST,
@@ -32,13 +33,23 @@ from orchestration.commands.drill import sentences
 from orchestration.commands.saturate.results import rate_in_words
 from orchestration.config.limits import MOST_KILLS_PER_K
 from orchestration.config.requirements import Requirement
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.findings.figure import Figure
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, estimated, fixed, latency_decimals, seconds_span, series, span
 
-K0_RISK: Final = "any failover can lose data, depending on replication lag"
+
+def risk_without_quorum(k: Literal[0] | HiddenQuorum, *, is_tested: bool = False) -> str:
+    if isinstance(k, HiddenQuorum):
+        risk = "no guarantee follows from an unknown k"
+    else:
+        risk = "any failover can lose data, depending on replication lag"
+        risk = f"at k=0 {risk}" if is_tested else risk
+    return f"no write was lost in testing, but {risk}" if is_tested else risk
 
 
 def evidence_in_words(quantity: str, evidence: Evidence) -> str:
@@ -142,8 +153,8 @@ class Reasons:
             return "; ".join(filter(None, [why, next_runs.for_rate(measured.k, requirement.limit)]))
         if quantity == APP_DOWNTIME:
             return "not measured on your cluster; drill this k with a locustfile (`-f`)"
-        if quantity == LOST and self._option.k == 0:
-            return K0_RISK
+        if quantity in {LOST, FURTHER_LOSSES} and self._option.k == 0:
+            return risk_without_quorum(self._option.hidden or 0)
         if self._option.engine in self._advice.existing and quantity != LOSS_EVENTS:
             return "not measured on your cluster; run `quorumeter drill` with this k"
         return self.not_tested()
@@ -164,7 +175,7 @@ class Reasons:
             if outcome.has_too_few_faults:
                 yield next_runs.for_failovers(option.k)
             elif option.k == 0:
-                yield f"at k=0 {K0_RISK}"
+                yield f"at k=0 {risk_without_quorum(0)}"
             elif not outcome.lost and requirement.is_met_by(0) and 0 < requirement.limit < per_year:
                 yield f"meeting the limit {how_to_bound(option, requirement.limit / per_year)}"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from orchestration.commands.advise import drills, memo
+from orchestration.commands.advise import drills, hidden, memo
 from orchestration.commands.advise.chart import draw_frontier
 from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.decision import decide
@@ -13,8 +13,9 @@ from orchestration.commands.advise.existing import ANY_DRILL
 from orchestration.commands.advise.next_command import option_to_drill
 from orchestration.commands.advise.policy import is_measured_differently, policy_of
 from orchestration.commands.advise.summary import MET
-from orchestration.commands.advise.tables import cautions_of, tables
+from orchestration.commands.advise.tables import cautions_of, label_of, tables
 from orchestration.config.limits import format_quorums
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.runbook import runbook_of
 from orchestration.report.document import (
     Caution,
@@ -35,7 +36,7 @@ from orchestration.text import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from orchestration.commands.advise.summary import Advice
+    from orchestration.commands.advise.summary import Advice, ExistingCluster, Option
 
 
 def document(advice: Advice, footnote: str) -> Document:
@@ -53,7 +54,7 @@ def document(advice: Advice, footnote: str) -> Document:
             name="frontier",
             shows="The added latency of each k, beside its failovers with data loss",
             draw=lambda: draw_frontier(advice, footnote),
-            is_empty=not advice.options,
+            is_empty=all(option.hidden for option in advice.options),
         ),
         table=evidence,
         warnings=[*dict.fromkeys(_warnings(advice))],
@@ -94,11 +95,11 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
     for option in advice.refuted_options:
         causes = runbook_of(policy_of(option, advice)).loss_causes
         yield Caution(causes or f"k={option.k} did not keep its guarantee.", drills.LEAVE_OUT)
-    for option in advice.recommended_options:
-        yield from map(Caution, runbook_of(policy_of(option, advice)).cautions)
-        if is_measured_differently(option, advice):
-            ack = policy_of(option, advice).ack
-            yield Caution(f"The runs did not use `--ack {ack}`, so the cost can differ.")
+    for option in advice.described_options:
+        if option.hidden:
+            yield from hidden.warnings(option.hidden, option, advice)
+        elif option in advice.recommended_options:
+            yield from _about_setting(option, advice)
     if any(option.k and not option.is_tested for option in advice.recommended_options):
         yield Caution(
             "Data loss was not tested at this k, so the advice relies on its guarantees.",
@@ -113,24 +114,50 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
             yield Caution("Every drill counts, however old it is.", drills.LEAVE_OUT)
 
 
+def _about_setting(option: Option, advice: Advice) -> Iterator[Caution]:
+    policy = policy_of(option, advice)
+    yield from map(Caution, runbook_of(policy).cautions)
+    if is_measured_differently(option, advice):
+        level = f"`--ack {policy.ack}`"
+        if policy.is_existing and policy.ack not in policy.engine.attached_acks:
+            level = f"the acknowledgment level `{policy.ack}`"
+        yield Caution(f"The runs did not use {level}, so the cost can differ.")
+
+
 def _missing_sweeps(advice: Advice) -> Iterator[Caution]:
     """Say how to get a cost on an existing cluster that reveals its k."""
     for name, cluster in advice.existing.items():
-        engine = recorded_engine(name)
-        measured = [option.k for option in advice.options_of(name) if option.ack]
-        if len(measured) > 1 or (cluster.hides_k and not measured):
+        options = advice.options_of(name)
+        measured = [option.k for option in options if option.has_cost]
+        is_k_read = any(reading.quorum is not None for reading in cluster.readings)
+        if len(measured) > 1 or any(option.hidden for option in options):
             continue
-        remedy = "Run `quorumeter sweep --attach`"
-        if engine.attached_acks:
-            remedy += f" with `--ack {engine.attached_acks[0]}`"
-        elif cluster.manager:
-            remedy += " with `--set-quorum`"
-        elif measured:
-            remedy += " with several values of `--k`"
-        if engine.observer:
-            remedy += ", or `quorumeter estimate`"
-        cause = f"Only k={measured[0]} was measured." if measured else "No cost was measured."
-        yield Caution(cause, f"{remedy}.")
+        if measured or is_k_read:
+            cause = f"Only k={measured[0]} was measured." if measured else "No cost was measured."
+            yield Caution(cause, _how_to_measure_cost(name, cluster, options))
+
+
+def _how_to_measure_cost(name: str, cluster: ExistingCluster, options: list[Option]) -> str:
+    """Name only commands that this cluster accepts."""
+    engine = recorded_engine(name)
+    is_swept = any(option.has_cost for option in options)
+    if is_swept and not options[0].followers:
+        return f"Another k requires a visible {engine.follower_noun}."
+    if engine.axis == "size":
+        return "Here k follows from the number of members, which only a local sweep can vary."
+    sweep = "`quorumeter sweep --attach`"
+    if service_named(cluster.manager):
+        sweep = "" if is_swept else sweep
+    elif engine.attached_acks:
+        sweep += f" with `--ack {engine.attached_acks[0]}`"
+    elif cluster.manager:
+        sweep += " with `--set-quorum`"
+    elif is_swept:
+        sweep += " with several values of `--k`"
+        if engine.quorum_is_of == "cluster":
+            sweep += " and a user that may change k"
+    commands = [*filter(None, [sweep, "`quorumeter estimate`" if engine.observer else ""])]
+    return f"Run {', or '.join(commands)}." if commands else "The service lets no run change k."
 
 
 def _drill_command(advice: Advice) -> str | None:
@@ -139,7 +166,7 @@ def _drill_command(advice: Advice) -> str | None:
     for engine, cluster in advice.existing.items():
         option = option_to_drill(advice, engine)
         can_help = engine not in refuted and recorded_engine(engine).probe
-        if option and not option.is_drilled and can_help:
+        if option and can_help and not (option.drills if option.hidden else option.is_drilled):
             return cluster.drill_command
     for option in advice.recommended_options:
         relies_on_guarantees = option.k > 0 and option.answer == MET and not option.is_tested
@@ -151,6 +178,7 @@ def _drill_command(advice: Advice) -> str | None:
 def _reasons(advice: Advice) -> list[str]:
     """Return why each k does not qualify; those with the same reason share a line: "k=4-5"."""
     quorums: dict[tuple[str, str], list[int]] = {}
+    lines = []
     for option in advice.options:
         if not advice.conditions.requirements and any(
             observation.is_loss for observation in option.drilled
@@ -161,5 +189,10 @@ def _reasons(advice: Advice) -> list[str]:
             if answer != option.answer:
                 continue  # no further run can help a k that is ruled out
             engine = f"{option.engine} " if advice.has_several_engines else ""
-            quorums.setdefault((engine, why), []).append(option.k)
-    return [f"{engine}k={format_quorums(ks)}: {why}." for (engine, why), ks in quorums.items()]
+            if isinstance(option.quorum, int):
+                quorums.setdefault((engine, why), []).append(option.quorum)
+            elif advice.conditions.requirements or advice.rate_needed:
+                lines.append(f"{label_of(option, advice)}: {why}.")
+    return lines + [
+        f"{engine}k={format_quorums(ks)}: {why}." for (engine, why), ks in quorums.items()
+    ]

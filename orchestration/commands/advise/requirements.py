@@ -33,7 +33,7 @@ from orchestration.commands.advise.policy import (
     option_with_same_cost,
     policy_of,
 )
-from orchestration.commands.advise.reasons import K0_RISK, Reasons, delay_in_words
+from orchestration.commands.advise.reasons import Reasons, delay_in_words, risk_without_quorum
 from orchestration.commands.advise.summary import (
     MET,
     MISSED,
@@ -139,7 +139,8 @@ class _Checker:
         option = self._option
         # If the server chose the majority, it has accounted for members without a vote.
         majority = 1 if option.ack == "majority" else majority_quorum(option.followers)
-        if recorded_engine(option.engine).needs_majority and option.k < majority:
+        needs_majority = recorded_engine(option.engine).needs_majority
+        if needs_majority and isinstance(option.quorum, int) and option.quorum < majority:
             yield _Check(MISSED, BELOW_MAJORITY)
         if (doubt := self._coverage.doubt) and option.k:
             yield _Check(UNKNOWN, f"{WAIT_DOUBTS[doubt]}; {CHECK_WAIT}")
@@ -183,8 +184,8 @@ class _Checker:
         if any(observation.is_loss or observation.losing for observation in option.observations):
             return _Check(MISSED, "acknowledged writes were lost")
         if option.k == 0:
-            lucky = f"no write was lost in testing, but at k=0 {K0_RISK}"
-            return _Check(UNKNOWN, lucky if option.is_tested else K0_RISK)
+            risk = risk_without_quorum(option.hidden or 0, is_tested=option.is_tested)
+            return _Check(UNKNOWN, risk)
         if losses := option.chaos_losses:
             return self._check_chaos(losses.failovers)
         return self._missing_test() or _Check(MET)

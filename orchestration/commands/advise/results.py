@@ -57,6 +57,10 @@ from orchestration.commands.sweep.results import reported_configurations
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
+from orchestration.engines.interface.unknown import (
+    acks_differ,
+    known_ack,
+)
 from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
@@ -254,6 +258,8 @@ class _Advisor:
             advice.left_out_names[engine] = manifest.left_out_names
 
     def _quorums(self) -> list[int]:
+        if self._subject.hidden:
+            return sorted({0, *self._latencies})
         quorums = {*self._latencies, *self._waits, *self._rates, *self._chaos}
         if self._cluster and self._followers:
             drilled = {
@@ -271,7 +277,8 @@ class _Advisor:
         subject, conditions = self._subject, self._advice.conditions
         latency, wait = self._latencies.get(k), self._waits.get(k)
         chaos_run, outcome = self._chaos.get(k, ("", None))
-        observations = [*observing.of_guarantees(self._followers, k)]
+        hidden = None if k else subject.hidden
+        observations = [] if hidden else [*observing.of_guarantees(self._followers, k)]
         if subject.sweep and latency:
             observations += observing.of_sweep(subject.sweep.manifest.run, latency, self._request)
         sustained = None
@@ -282,15 +289,18 @@ class _Advisor:
             observations += observing.of_chaos(
                 chaos_run, outcome, conditions.failures_per_year, is_stand_in=bool(self._cluster)
             )
+        drills = [*existing.outcomes_at(k, subject.drills)]
+        if self._cluster and hidden:  # every drill had the replication that this option stands for
+            drills = self._cluster.drills
+            observations += [replace(each, is_k_known=True) for each in self._cluster.observations]
+        elif self._cluster:
+            observations += [each for each in self._cluster.observations if each.k == k]
         if self._cluster:
-            observations += [
-                observation for observation in self._cluster.observations if observation.k == k
-            ]
             # Another address may have had other timeouts, or no proxy.
             observations += [
                 delay for delay in self._cluster.delays if delay.subject == self._cluster.url
             ]
-        for rehearsal in subject.rehearsals:
+        for rehearsal in () if hidden else subject.rehearsals:
             observations += [
                 observation
                 for observation in observing.of_rehearsal(rehearsal)
@@ -302,13 +312,14 @@ class _Advisor:
             if sustained and subject.search and (conditions.writes_per_s or 0.0) > load.rate:
                 rate = conditions.writes_per_s or 0.0
                 loaded_ms = latencies_at(rate, subject.search, k, self._request)
+        added_ms = wait.wait_ms["p50"] if wait else _added_ms(latency)
         events = evidence_of(observations, LOSS_EVENTS)
         return Option(
             engine=subject.engine,
             k=k,
             followers=self._followers,
             latency=latency,
-            added_ms=wait.wait_ms["p50"] if wait else _added_ms(latency),
+            added_ms=None if hidden else added_ms,
             outcome=outcome,
             loss_events=events.interval if events else None,
             writes_lost=_writes_lost(outcome, conditions.writes_per_s),
@@ -316,10 +327,11 @@ class _Advisor:
             sustained=sustained,
             folder=self._folders.get(chaos_run, "FOLDER") if outcome else "",
             estimated=wait,
-            drills=[*existing.outcomes_at(k, subject.drills)],
+            drills=drills,
             observations=observations,
             load=load,
             loaded_ms=loaded_ms,
+            hidden=hidden,
         )
 
 
@@ -343,11 +355,15 @@ def _common_cluster(subject: Subject) -> tuple[int, str, list[str]]:
     return spec.followers, spec.ack, warnings
 
 
+def _fits(ack: str, common: str) -> bool:
+    return not acks_differ(known_ack(ack), known_ack(common))
+
+
 def _latencies(subject: Subject, ack: str) -> dict[int, Configuration]:
     if subject.sweep is None:
         return {}
     configurations = reported_configurations(subject.sweep)
-    return {result.k: result for result in configurations if result.ack == ack}
+    return {result.k: result for result in configurations if _fits(result.ack, ack)}
 
 
 def _added_ms(latency: Configuration | None) -> float | None:
@@ -361,7 +377,7 @@ def _added_ms(latency: Configuration | None) -> float | None:
 
 
 def _estimated_waits(subject: Subject, ack: str) -> dict[int, Estimated]:
-    if subject.estimate is None or subject.estimate.estimate.ack != ack:
+    if subject.estimate is None or subject.hidden or subject.estimate.estimate.ack != ack:
         return {}
     quorums = subject.estimate.estimate.quorums
     waits = {wait.k: Estimated(ack, wait.wait_ms, wait.hangs) for wait in quorums}
@@ -369,7 +385,7 @@ def _estimated_waits(subject: Subject, ack: str) -> dict[int, Estimated]:
 
 
 def _max_throughputs(subject: Subject, ack: str) -> dict[int, QuorumResult]:
-    if subject.search is None or ack not in acks_of(subject.search.run):
+    if subject.search is None or not any(_fits(own, ack) for own in acks_of(subject.search.run)):
         return {}
     return {result.k: result for result in summarise(subject.search).results}
 

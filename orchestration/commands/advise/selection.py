@@ -27,7 +27,14 @@ from orchestration.commands.advise.joining import (
     why_other_workload,
 )
 from orchestration.commands.advise.load import deciding_sweep, is_users_own
-from orchestration.commands.advise.stored import AnyRun, CostRun, Drill, Origin, origin_of
+from orchestration.commands.advise.stored import (
+    AnyRun,
+    CostRun,
+    Drill,
+    Origin,
+    hidden_quorum,
+    origin_of,
+)
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import RehearsalSummary
@@ -36,6 +43,9 @@ from orchestration.commands.sweep import results as sweep_results
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Relation
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.errors import UsageError
 from orchestration.findings.configurations import valid_among
 from orchestration.report.markup import literal
@@ -67,6 +77,9 @@ class Obstacle(NamedTuple):
 
 _NO_SUBJECT: Final = Obstacle(Why.OTHER_CLUSTER, "the advice is on a cluster of another engine")
 _LOCAL: Final = Obstacle(Why.OTHER_CLUSTER, "it ran on a local cluster")
+_NO_STAND_IN: Final = Obstacle(
+    Why.OTHER_CLUSTER, "it ran on a local cluster, and yours hides its k"
+)
 SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
 
 
@@ -99,6 +112,10 @@ class Subject:
         return self.cost if isinstance(self.cost, Run) else None
 
     @property
+    def hidden(self) -> HiddenQuorum | None:
+        return hidden_quorum(self.history)
+
+    @property
     def estimate(self) -> EstimateRun | None:
         return self.cost if isinstance(self.cost, EstimateRun) else None
 
@@ -122,7 +139,7 @@ class _Selector:
     def __init__(
         self, runs: Mapping[Path, AnyRun], rate_per_s: float | None, *, is_named: bool
     ) -> None:
-        self._runs, self._is_named = runs, is_named
+        self._runs, self._is_named = dict(runs), is_named
         self._rate_per_s = rate_per_s
         self._origins = _origins_of(runs)
         self._skipped: dict[Path, Obstacle] = {}
@@ -136,6 +153,8 @@ class _Selector:
         if not self._is_named:
             subjects = self._preferred(subjects)
         for subject in subjects:
+            if subject.hidden:
+                self._skip_local_runs(subject)
             self._add_search(subject)
             self._add_chaos(subject)
             self._add_rehearsals(subject)
@@ -242,6 +261,15 @@ class _Selector:
                     warning = f"{drill.summary.run} may not apply: {obstacle.clause}."
                     subject.warnings.append(literal(warning))
         subject.drills.sort(key=lambda drill: origin_of(drill).timestamp)
+
+    def _skip_local_runs(self, subject: Subject) -> None:
+        """Even on request, because it is not known which of their k would apply."""
+        for path, run in self._of(subject, Run, SearchRun, ChaosSummary).items():
+            if not self._origins[path].url:
+                self._skipped[path] = _NO_STAND_IN
+                del self._runs[path]
+                if run is subject.cost:
+                    subject.cost = None
 
     def _add_search(self, subject: Subject) -> None:
         for path, search in self._of(subject, SearchRun).items():
@@ -399,7 +427,10 @@ def _why_other_size(drill: Drill, cost: CostRun | None) -> Obstacle | None:
 
 
 class _Quality(NamedTuple):
-    """``realism`` is 0 for a synthetic load, 1 for an estimate, and 2 for the user's workload."""
+    """``realism`` is 0 for a synthetic load, 1 for an estimate, and 2 for the user's workload.
+
+    It is -1 for an estimate on a service that hides its k, whose read replicas cannot count.
+    """
 
     decides_rate: bool
     has_every_cost: bool
@@ -408,7 +439,10 @@ class _Quality(NamedTuple):
 
 def _quality(run: CostRun, deciding: Run | None) -> _Quality:
     if isinstance(run, EstimateRun):
-        return _Quality(decides_rate=False, has_every_cost=True, realism=1)
+        is_useful = not hidden_quorum([origin_of(run)])
+        return _Quality(
+            decides_rate=False, has_every_cost=is_useful, realism=1 if is_useful else -1
+        )
     summary = sweep_results.summarise(run)
     costs = [
         # An overload is a clear result too, which no quieter sweep may hide.
@@ -434,6 +468,8 @@ def _why_outranked(
         return Obstacle(Why.OUTRANKED, f"{name} says more about your rate")
     if theirs.has_every_cost and not ours.has_every_cost:
         return Obstacle(Why.OUTRANKED, f"only {name} has a clear cost for every k")
+    if ours.realism < 0 <= theirs.realism:
+        return Obstacle(Why.OUTRANKED, "it saw only read replicas")
     if ours < theirs:
         return Obstacle(Why.OUTRANKED, f"{name} measured your own workload")
     return SUPERSEDED

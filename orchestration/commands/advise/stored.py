@@ -24,6 +24,9 @@ from orchestration.commands.saturate.results import SearchRun
 from orchestration.engines.interface.identity import Identity, identify
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.errors import UsageError
 from orchestration.runs import folder
 from orchestration.runs.engines import recorded_engine
@@ -93,6 +96,18 @@ class Origin(NamedTuple):
     @property
     def timestamp(self) -> str:
         return self.run.rpartition("/")[2]
+
+
+def hidden_quorum(history: Sequence[Origin]) -> HiddenQuorum | None:
+    """Return None unless a cluster hid its k, and no other reading showed its replication."""
+    newest = None
+    for origin in sorted(history, key=lambda origin: origin.timestamp):
+        for reading in origin.readings:
+            hidden = recorded_engine(origin.engine).hidden_quorum(reading)
+            if hidden is None and (reading.quorum is not None or reading.followers):
+                return None
+            newest = hidden or newest
+    return newest
 
 
 def origin_of(run: AnyRun) -> Origin:

@@ -21,6 +21,11 @@ from orchestration.commands.saturate.results import SearchOutcome
 from orchestration.config.rehearsal import Fault
 from orchestration.config.requirements import Requirement
 from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+    SeenQuorum,
+    known_ack,
+)
 from orchestration.findings.configurations import Configuration
 from orchestration.findings.figure import Figure
 from orchestration.findings.keeping_up import KeptUp
@@ -178,11 +183,6 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
     observations: list[Observation]
     delays: list[Observation] = []
 
-    @property
-    def hides_k(self) -> bool:
-        """Whether it may replicate in a way that the runs could not see."""
-        return all(reading.quorum is None for reading in self.readings)
-
 
 class Option(msgspec.Struct, frozen=True, kw_only=True):
     """One write quorum.
@@ -210,6 +210,8 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         loaded_ms: if the user's rate is above that load, the latencies of a search at that rate or
             above.
         sustains: the answer to whether k sustains the user's rate; None if that is not tested.
+        hidden: None unless the cluster hides its write quorum. The option is then the cluster as it
+            is, and its k of 0 counts only the visible followers.
     """
 
     engine: str
@@ -233,6 +235,12 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     load: Load | None = None
     loaded_ms: dict[str, Figure] = {}
     sustains: Answer | None = None
+    hidden: HiddenQuorum | None = None
+
+    @property
+    def quorum(self) -> SeenQuorum:
+        """What to say about k."""
+        return self.hidden or self.k
 
     def evidence(self, quantity: str) -> Evidence | None:
         return evidence_of(self.observations, quantity)
@@ -262,10 +270,14 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         return self.outcome.loss_bound if self.outcome and self.k else None
 
     @property
-    def ack(self) -> str:
-        """The acknowledgment level at which the cost was measured; empty if it was not."""
+    def has_cost(self) -> bool:
+        return bool(self.latency or self.estimated)
+
+    @property
+    def ack(self) -> str | None:
+        """The acknowledgment level at which the cost was measured, if that is known."""
         cost = self.latency or self.estimated
-        return cost.ack if cost else ""
+        return known_ack(cost.ack) if cost else None
 
     @property
     def is_tested(self) -> bool:
@@ -380,11 +392,12 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def described_options(self) -> list[Option]:
-        """Without a recommendation, the memo is on a k that the user has applied for a drill."""
-        if self.recommended_options:
-            return self.recommended_options
+        """Without a recommendation, the memo is on a k that the user has drilled, or is hidden."""
         drilled = [option for option in self.options if option.k and option.drills]
-        return (self.refuted_options or drilled)[:1]
+        options = self.recommended_options or (self.refuted_options or drilled)[:1]
+        engines = {option.engine for option in options}
+        hidden = [option for option in self.options if option.hidden]
+        return options + [option for option in hidden if option.engine not in engines]
 
     @property
     def rate_needed(self) -> float | None:

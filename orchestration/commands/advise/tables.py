@@ -23,6 +23,9 @@ from orchestration.commands.chaos.results import (
 )
 from orchestration.commands.saturate.results import rate_in_words, sustained_in_words
 from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.findings.figure import text_of
 from orchestration.findings.wording import percent_change
 from orchestration.report.document import (
@@ -90,7 +93,8 @@ def _caution_of(cost: Cost) -> Caution:
 
 
 def label_of(option: Option, advice: Advice) -> str:
-    return f"{option.engine} k={option.k}" if advice.has_several_engines else f"k={option.k}"
+    label = "k unknown" if isinstance(option.quorum, HiddenQuorum) else f"k={option.quorum}"
+    return f"{option.engine} {label}" if advice.has_several_engines else label
 
 
 def metric_of(advice: Advice) -> str:

@@ -20,6 +20,9 @@ from orchestration.commands.compare.metrics import (
     values_of,
 )
 from orchestration.commands.conditions import of_sweep
+from orchestration.engines.interface.unknown import (
+    known_ack,
+)
 from orchestration.findings.configurations import HANDFUL, configurations_of
 from orchestration.findings.figure import TOO_HIGH, Figure
 from orchestration.findings.validity import (
@@ -29,7 +32,7 @@ from orchestration.findings.validity import (
     with_headline,
     worst_status,
 )
-from orchestration.findings.wording import labels, load_options
+from orchestration.findings.wording import hidden_quorum, labels, load_options
 from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.markup import code
 from orchestration.report.sections import shortened
@@ -228,6 +231,7 @@ def compare(
         notes: Further sentences for the reader.
     """
     base_trials, new_trials = trials_by_configuration(base), trials_by_configuration(new)
+    base_trials, new_trials = _matched(base_trials, new_trials), _matched(new_trials, base_trials)
     configurations = [
         _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
@@ -261,6 +265,17 @@ def compare(
         sentence=" ".join([*_headline(comparison), _different_rates(base, new)]).strip(),
         notes=[*notes, *_notes(comparison, base, new)],
     )
+
+
+def _matched(
+    trials: dict[ConfigurationKey, list[TrialRow]], others: dict[ConfigurationKey, list[TrialRow]]
+) -> dict[ConfigurationKey, list[TrialRow]]:
+    """Pair an unknown acknowledgment level with that of the other run, if that has only one."""
+    levels = {key.ack for key in others}
+    if len(levels) != 1 or any(known_ack(key.ack) for key in trials):
+        return trials
+    (level,) = levels
+    return {replace(key, ack=level): rows for key, rows in trials.items()}
 
 
 def _compare_configuration(
@@ -404,6 +419,11 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         yield "BASE and NEW are the same run."
     elif not all(run.manifest.machine.get("machine_id") for run in (base, new)):
         yield "A machine ID is missing, so the machines may differ."
+    for name, run in (("BASE", base), ("NEW", new)):
+        if hidden_quorum(run.manifest):
+            yield f"The write quorum of {name} is unknown, so k=0 counts only visible followers."
+        if known_ack(run.manifest.ack) is None and base.manifest.ack != new.manifest.ack:
+            yield f"The acknowledgment level of {name} is unknown, so the levels may differ."
     means = [row.metric for row in comparison.rows if row.is_overall_mean]
     if floors := sorted(metric.floor_percent for metric in means if metric.floor_percent):
         smallest = span(

@@ -43,6 +43,7 @@ from orchestration.report.document import (
 )
 from orchestration.report.markup import code, literal
 from orchestration.runner.run_types import RunType
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
 from orchestration.text import ABSENT, count, exact, seconds, series, share
 
@@ -157,7 +158,10 @@ def _results(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]
 
 
 def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]:
-    if manifest.replication:
+    hidden = recorded_engine(manifest.plan.engine).hidden_quorum(manifest.revealed)
+    if hidden and hidden.owner:
+        yield Result("Replication", f"managed by {hidden.owner}; k not known")
+    elif manifest.replication:
         text = f"set to {manifest.replication} at the start"
         if manifest.replication == "asynchronous":
             if summary.outages and not summary.lost:

@@ -16,6 +16,10 @@ from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import FIGURES, Effect, effect_of
 from orchestration.config.thresholds import nouns_of
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+    SeenQuorum,
+)
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
 from orchestration.findings.figure import UNRELIABLE, Figure
@@ -179,6 +183,8 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
         results: one per k.
         unit: only for a custom workload: what the rates count: ``request``, ``transaction``, or
             ``task`` for plain Locust users.
+        hidden: only if the cluster hides its k. The k of its result, 0, then counts only the
+            visible followers.
     """
 
     schema: int = SCHEMA
@@ -201,6 +207,7 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     headline: str
     results: list[QuorumResult]
     unit: str | msgspec.UnsetType = msgspec.UNSET
+    hidden: HiddenQuorum | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def counts_tasks(self) -> bool:
@@ -247,6 +254,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         headline="",
         results=results,
         unit=wording.rate_noun(manifest) if manifest.custom else msgspec.UNSET,
+        hidden=wording.hidden_quorum(manifest) or msgspec.UNSET,
     )
     return replace(summary, sentence=_sentence(summary), headline=_headline(summary))
 
@@ -502,9 +510,9 @@ def title(summary: SaturationSummary) -> str:
     unit = summary.rate_unit
     if result is None:
         return f"The highest rate that meets {objective} is unknown"
-    followers = count(result.k, recorded_engine(summary.engine).follower_noun)
-    mode = f"Waiting for {followers}" if result.k else "With asynchronous replication"
-    subject = f"{mode} (k={result.k}), the {'application' if summary.counts_tasks else 'cluster'}"
+    k = summary.hidden if isinstance(summary.hidden, HiddenQuorum) else result.k
+    mode = _mode(k, recorded_engine(summary.engine).follower_noun)
+    subject = f"{mode}, the {'application' if summary.counts_tasks else 'cluster'}"
     if result.found == "none":
         lowest = rate_in_words(result.next_rate)
         return f"{subject} does not meet {objective}, even at {lowest} {unit}"
@@ -514,6 +522,14 @@ def title(summary: SaturationSummary) -> str:
     elif _is_lower_bound(result):
         rate = f"at least {rate}"
     return f"{subject} sustains {rate} {unit} with {objective}"
+
+
+def _mode(k: SeenQuorum, follower_noun: str) -> str:
+    if isinstance(k, HiddenQuorum):
+        where = f"On {k.owner}" if k.owner else f"Without a visible {follower_noun}"
+        return f"{where} (k unknown)"
+    mode = f"Waiting for {count(k, follower_noun)}" if k else "With asynchronous replication"
+    return f"{mode} (k={k})"
 
 
 def _is_lower_bound(result: QuorumResult) -> bool:

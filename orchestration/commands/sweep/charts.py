@@ -211,6 +211,9 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
     label = f"{plural(engine.follower_noun)} waited for (k)"
+    if wording.hidden_quorum(run.manifest):
+        axes.set(xlabel=label, xticklabels=["unknown"])
+        return
     names = {majority_quorum(followers): "majority", followers: "all", 0: "async"}
     if engine.quorum_is_of == "client":
         names = {k: _client_settings(run, k) for k in ks}

@@ -10,6 +10,10 @@ from orchestration.analysis.stats import effect_of
 from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.requests import names_by_cost
 from orchestration.config.limits import format_quorums
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+    SeenQuorum,
+)
 from orchestration.findings import wording
 from orchestration.findings.configurations import (
     Operation,
@@ -86,14 +90,7 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     if overload := _overload(run, same_except_k(configurations, main)):
         return overload
     baseline = same_except_k(configurations, main)[0]
-    engine = wording.engine_of(run.manifest)
-    labels = [f"k={main.k}"]
-    if engine.axis == "size":
-        labels.append(wording.members(run.manifest, main.k))
-    if setting := engine.client_setting(main.k, main.ack):
-        labels.append(setting)
-    action = f"waiting for {count(main.k, engine.follower_noun)}"
-    action = f"{action if main.k else 'replicating asynchronously'} ({', '.join(labels)})"
+    action = _action(wording.seen_quorum(run.manifest, main.k), main.ack, run.manifest)
     noun = wording.request_noun(run.manifest)
     subject = plural(noun if run.manifest.custom else main.operation.replace("_", "-"))
     results: tuple[Configuration | Operation, Configuration | Operation] = main, baseline
@@ -113,6 +110,21 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
         return latency, _throughput(change, noun)
     delays = f", with {wording.delays(trials[0])}" if any(trials[0].delay_ms or ()) else ""
     return latency, f"The load was {_load(trials[0], main, noun)}{delays}"
+
+
+def _action(k: SeenQuorum, ack: str, manifest: Manifest) -> str:
+    """Return "waiting for 1 replica (k=1, WAIT 1)"."""
+    engine = wording.engine_of(manifest)
+    if isinstance(k, HiddenQuorum):
+        where = f"on {k.owner}" if k.owner else f"without a visible {engine.follower_noun}"
+        return f"running {where} (k unknown)"
+    labels = [f"k={k}"]
+    if engine.axis == "size":
+        labels.append(wording.members(manifest, k))
+    if setting := engine.client_setting(k, ack):
+        labels.append(setting)
+    action = f"waiting for {count(k, engine.follower_noun)}" if k else "replicating asynchronously"
+    return f"{action} ({', '.join(labels)})"
 
 
 def _load(trial: TrialRow, configuration: Configuration, noun: str) -> str:

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Final
 from orchestration.analysis.guarantees import guarantees, layout_of
 from orchestration.analysis.links import links_per_follower, same_links
 from orchestration.engines.interface.engine import OWN_RULE
-from orchestration.findings.wording import engine_of, is_attached
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
+from orchestration.findings.wording import engine_of, is_attached, seen_quorum
 from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
 
@@ -33,6 +36,15 @@ def guarantees_in(trial: TrialRow, engine: Engine) -> Guarantees:
 def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     """Return a paragraph each on durability and availability, and warnings about zones."""
     engine = engine_of(run.manifest)
+    if isinstance(hidden := seen_quorum(run.manifest, trial.k), HiddenQuorum):
+        return [
+            (
+                f"Durability: unknown. {hidden.describe(engine.follower_noun)} "
+                f"{hidden.how_to_find_out} Where this run says k=0, that counts only visible "
+                f"{plural(engine.follower_noun)}."
+            ),
+            "Availability: unknown, for the same reason.",
+        ]
     setting = trial.quorum_setting
     guaranteed = guarantees_in(trial, engine)
     durability = _durability(guaranteed, ack, engine, run.manifest.revealed.manager)

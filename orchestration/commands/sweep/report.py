@@ -57,7 +57,8 @@ def document(run: Run, summary: Summary) -> Document:
     totals = None
     blocks: list[Block] = []
     if summary.guarantees:
-        heading = f"What k={summary.main_k} guarantees (this run tested no failures)"
+        subject = "the cluster" if wording.hidden_quorum(manifest) else f"k={summary.main_k}"
+        heading = f"What {subject} guarantees (this run tested no failures)"
         blocks.append(Prose(heading=heading, paragraphs=summary.guarantees[:2]))
     if manifest.custom and any(
         len(configuration.operations) > 1 for configuration in configurations
@@ -152,8 +153,10 @@ def _measured_time(run: Run, summary: Summary) -> Iterator[Result]:
     times_s = sorted(configuration.measured_s for configuration in summary.configurations)
     if times_s and times_s[0]:
         measured = span(exact(round(time_s, 1)) for time_s in (times_s[0], times_s[-1]))
-        where = "k=0" if run.manifest.settings.is_quick else "each k"
-        yield Result("Measured", f"{measured} s at {where}, so a rarer stall may not show")
+        where = "at k=0" if run.manifest.settings.is_quick else "at each k"
+        if wording.hidden_quorum(run.manifest):
+            where = "in total"
+        yield Result("Measured", f"{measured} s {where}, so a rarer stall may not show")
 
 
 OPEN_LOOP: Final = (

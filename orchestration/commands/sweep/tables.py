@@ -55,6 +55,8 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         f"Each write waits for k {followers}. The added latency is the mean minus that of the "
         f"smallest k. {sections.MARGIN}"
     )
+    if wording.hidden_quorum(run.manifest):
+        columns[0], caption = Column("k", ["unknown"] * len(configurations), is_key=True), ""
     return Table(columns=columns, caption=caption, look="main")
 
 

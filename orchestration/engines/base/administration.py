@@ -114,6 +114,8 @@ class ClusterAdministration(Administration):
         title = f"{self._engine.name}: write quorum k={status.quorum.k} of {followers}"
         if self._engine.quorum_is_of == "client" and not status.quorum.is_fixed:
             title = f"{self._engine.name}: {followers}; each client chooses its write quorum"
+        elif isinstance(self._cluster, AttachedCluster) and self._cluster.hidden_quorum():
+            title = f"{self._engine.name}: write quorum unknown; {followers} visible"
         problems += [_describe_problem(node) for node in status.nodes if node.state != NodeState.UP]
         if not status.leader_url:
             problems.append(f"The cluster has no reachable {self._leader_noun}.")

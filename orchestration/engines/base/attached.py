@@ -19,6 +19,7 @@ from orchestration.engines.interface.capabilities import (
 )
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.replica_check import (
     SETTLE_TIMEOUT_S,
     Parity,
@@ -33,6 +34,9 @@ from orchestration.engines.interface.status import (
     ClusterStatus,
     Positions,
     Quorum,
+)
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
 )
 from orchestration.errors import CleanupError, ClusterError, UsageError, bad_value
 from orchestration.text import count, plural, series
@@ -158,9 +162,19 @@ class AttachedCluster(RestoredCluster):
         """Whether Quorumeter changes the server's setting for k itself."""
         return not self.location.quorum_command and not self.quorum().is_fixed
 
+    def hidden_quorum(self) -> HiddenQuorum | None:
+        """Unless this is None, `quorum` counts only the followers that the leader shows."""
+        return self.engine.hidden_quorum(self.revealed())
+
     def how_to_vary(self) -> str:
         """Return the ways to compare several k if a manager owns the setting; otherwise ""."""
-        if not self.revealed().manager:
+        manager = self.revealed().manager
+        if service := service_named(manager):
+            return (
+                f"To see what {service.setting} costs, run a sweep with each of its values, and "
+                "pass both runs to `quorumeter compare`."
+            )
+        if not manager:
             return ""
         return (
             "To compare several k, pass --set-quorum with a command that makes the manager change "
@@ -216,6 +230,9 @@ class AttachedCluster(RestoredCluster):
         counted = self.counted()
         nouns = plural(self.engine.follower_noun).capitalize()
         sentences = [f"{nouns} that count toward k: {', '.join(counted) or quorum.followers}."]
+        if hidden := self.hidden_quorum():
+            included = "The results include any replication that the server does not show."
+            sentences = [hidden.describe(self.engine.follower_noun), included]
         for name, why_unfit in self.replicas() or ():
             if why_unfit and name in counted:
                 sentences.append(f"{name} counts although {why_unfit}.")
@@ -223,15 +240,12 @@ class AttachedCluster(RestoredCluster):
                 sentences.append(
                     f"{name} is excluded because {why_unfit}. Use --replica to include it."
                 )
-        if not quorum.followers:
-            sentences.append(
-                "If a managed service replicates this server in a way that clients cannot see, the "
-                "results for k=0 include that replication."
-            )
         return sentences
 
     def _describe_quorum_change(self, quorum: Quorum) -> str:
         """Say what the run does to k. Raise if another run's change is still in effect."""
+        if quorum.is_fixed and self.hidden_quorum():
+            return self.how_to_vary()
         if quorum.is_fixed:
             why = self.why_fixed()
             stays = f"The write quorum stays at k={quorum.k} because {why}. {self.how_to_vary()}"

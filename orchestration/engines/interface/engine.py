@@ -14,7 +14,12 @@ from orchestration.engines.interface.address import (
     scheme_of,
     split_single_host,
 )
+from orchestration.engines.interface.managers import service_named
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import Ack, ClusterSpec, DelayModel, Place
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
 from orchestration.errors import UsageError
 from orchestration.installation import command_to_install, is_installed
 from orchestration.text import plural, series
@@ -401,6 +406,14 @@ class Engine:
             return f"the {first} in priority order"
         fastest = f"the fastest {noun}" if is_one else f"the {k} fastest {plural(noun)}"
         return self.waits_for.format(k=k, fastest=fastest)
+
+    def hidden_quorum(self, revealed: Revealed) -> HiddenQuorum | None:
+        """Return None unless an existing cluster may wait for followers that it does not show."""
+        if service := service_named(revealed.manager):
+            hidden = HiddenQuorum(owner=service.title, setting=service.setting)
+            return hidden if revealed.quorum is None else None
+        is_alone = revealed.followers == 0 and not revealed.quorum and not revealed.manager
+        return HiddenQuorum() if is_alone and self.axis == "k" else None
 
     def client_setting(self, k: int, ack: str) -> str:
         """Return what clients send for this k, such as "w=majority"; "" if they send nothing."""

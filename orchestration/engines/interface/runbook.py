@@ -3,14 +3,18 @@
 A runbook module has two functions. ``parameters`` returns the engine's settings for a `Policy`.
 Local clusters are configured from it, and ``runbook`` prints the same settings for an operator.
 `tests/orchestration/engines/runbooks` executes every step on servers with default settings.
+
+`runbook_of` is the only way to a runbook. At any k above 0, its result has the risk, what follows
+a failover, and the way out of blocked writes, whatever the engine and the manager.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from importlib import import_module
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.engines.interface.engine import Engine, Manual
+from orchestration.engines.interface.managers import MANAGERS, Manager
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.text import count, plural, series
 
@@ -67,6 +71,12 @@ class Policy:
     def now(self) -> Revealed:
         """The newest reading; an empty one if there is none."""
         return self.readings[-1] if self.readings else Revealed()
+
+    @property
+    def manager(self) -> Manager | None:
+        """The newest one that was recognized, unless it is an engine itself."""
+        names = [reading.manager for reading in self.readings if reading.manager]
+        return MANAGERS.get(names[-1]) if names else None
 
     def setting(self, name: str) -> str:
         """The value of one of `Engine.settings`."""
@@ -165,7 +175,7 @@ class Runbook:
         rollback: the steps back to the state that was seen before the policy was applied.
         emergency: the steps that let blocked writes continue.
         after_failover: sentences on what a failover changes about the protection or availability
-            of writes, and on the operator's choices; empty if it changes nothing.
+            of writes, and on the operator's choices.
         loss_causes: sentences on how a drill can lose writes despite this k.
         cautions: what the readings show that puts the cost or the protection in doubt.
         drill_url: `Policy.url` with this k, if clients choose k; otherwise empty.
@@ -244,11 +254,79 @@ def reach_followers(policy: Policy) -> str:
 
 
 def runbook_of(policy: Policy) -> Runbook:
+    runbook = _of_engine(policy)
+    if policy.k:
+        runbook = replace(
+            runbook,
+            too_few=runbook.too_few or f"{if_too_few(policy)}, {policy.engine.manual.too_few}.",
+            after_failover=runbook.after_failover or _after_failover(policy),
+            emergency=runbook.emergency or (_way_out(policy),),
+        )
+    return _under_manager(runbook, policy, policy.manager) if policy.manager else runbook
+
+
+def _of_engine(policy: Policy) -> Runbook:
     # An engine that is derived from one of ours inherits the runbook, but may have its own setting.
     if not policy.engine.runbook or policy.engine.manual.setting != Manual().setting:
         return _from_manual(policy)
     runbook: Runbook = import_module(policy.engine.runbook).runbook(policy)
     return runbook
+
+
+def _after_failover(policy: Policy) -> str:
+    """Say what follows from the numbers alone: the promoted follower no longer counts."""
+    engine, noun = policy.engine, policy.engine.follower_noun
+    remaining = policy.followers - 1
+    until = f"until the failed {engine.leader_noun} is replaced"
+    if remaining >= policy.k:
+        where = " in other zones" if policy.wait.among else ""
+        followers = count(remaining, f"remaining {noun}")
+        return f"Writes wait for {policy.k} of {followers}{where} {until}."
+    if policy.left_out:
+        return f"Writes depend on a {noun} that the sweep excluded {until}."
+    consequence = engine.manual.too_few
+    if policy.manager:
+        consequence = f"commits block, unless {policy.manager.title} lets them continue unprotected"
+    return f"Too few {plural(noun)} remain {until}, so {consequence}. To avoid that, add a {noun}."
+
+
+def _way_out(policy: Policy) -> Step:
+    engine = policy.engine
+    if engine.axis == "size":
+        return Step("Restart the failed members. No setting lets fewer than a majority write.")
+    text = (
+        f"Bring the missing {plural(engine.follower_noun)} back, or set k to 0 until they are. A "
+        f"failover can then lose writes. {engine.manual.change}"
+    )
+    has_setting = engine.manual.at_k0 != Manual().at_k0
+    return Step(text.rstrip(), engine.manual.at_k0 if has_setting else "")
+
+
+def _under_manager(of_engine: Runbook, policy: Policy, manager: Manager) -> Runbook:
+    """Replace the engine's steps, which the manager would refuse or overwrite."""
+    save = Step(f"Save {manager.setting} for the undo.")
+    change = Step(manager.to_wait.format(k=policy.k) if policy.k else manager.to_stop_waiting)
+    untested = (
+        f"{manager.title} manages replication. Quorumeter was tested only on an imitation of it, "
+        "so check these steps against its manual."
+    )
+    runbook = replace(
+        of_engine,
+        configuration=(save, change) if of_engine.configuration else (),
+        verification=() if manager.is_service else of_engine.verification,
+        rollback=(Step(f"Restore {manager.setting}."),) if of_engine.rollback else (),
+        failover=(Step(f"{manager.title} replaces a failed {policy.engine.leader_noun} itself."),),
+        cautions=(untested, *of_engine.cautions),
+    )
+    if not policy.k:
+        return runbook
+    unprotected = "A failover can lose writes for as long as commits do not wait."
+    return replace(
+        runbook,
+        too_few=f"{of_engine.too_few} {manager.difference}",
+        after_failover=_after_failover(policy),
+        emergency=(Step(f"{manager.to_stop_waiting} {unprotected}"),),
+    )
 
 
 def _from_manual(policy: Policy) -> Runbook:
@@ -266,5 +344,4 @@ def _from_manual(policy: Policy) -> Runbook:
         configuration=(Step(f"Apply this setting. {manual.names}".strip(), code),),
         failover=(Step(manual.next_leader),),
         rollback=(Step(f"Restore the previous value. {manual.change}".strip()),),
-        too_few=f"{if_too_few(policy)}, {manual.too_few}.",
     )

@@ -25,6 +25,24 @@ def quorum_variables(k: int) -> dict[str, str]:
     return {"WRITE_QUORUM": str(k)}
 
 
+def _set_quorum(k: int) -> str:
+    return (
+        "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
+        f"-d '{{\"write_quorum\": {k}}}'"
+    )
+
+
+def _way_out(policy: Policy) -> Step:
+    restart = "Restart the missing followers."
+    if not policy.engine.can_lower_quorum(policy.followers, policy.k - 1):
+        return Step(f"{restart} Lowering k requires a majority of the nodes, so it cannot help.")
+    text = (
+        f"{restart} While a majority of the nodes is up, you can instead send this request to the "
+        "leader. A failover can then lose writes."
+    )
+    return Step(text, _set_quorum(0), "sh")
+
+
 def runbook(policy: Policy) -> Runbook:
     variables = "\n".join(f"{name}={value}" for name, value in quorum_variables(policy.k).items())
     disk = Step(
@@ -45,8 +63,7 @@ def runbook(policy: Policy) -> Runbook:
             "On an existing cluster, send this request to the leader instead. Replace "
             "NODE_URL with the leader's URL. If the nodes have a token, add "
             '`-H "Authorization: Bearer $CLUSTER_TOKEN"` to every `curl` command.',
-            "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
-            f"-d '{{\"write_quorum\": {policy.k}}}'",
+            _set_quorum(policy.k),
             "sh",
         ),
     ]
@@ -64,6 +81,7 @@ def runbook(policy: Policy) -> Runbook:
                 "sh",
             ),
         ),
+        emergency=(_way_out(policy),) if policy.k else (),
         conditions=tuple(conditions),
         too_few=f"{if_too_few(policy)}, the leader rejects writes.",
         after_failover=_TOO_FEW_LEFT if policy.k == policy.followers else "",

@@ -9,6 +9,8 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import unquote
 
+import msgspec
+
 from orchestration.engines.interface.address import AddressUse
 from orchestration.engines.interface.engine import (
     Engine,
@@ -17,7 +19,10 @@ from orchestration.engines.interface.engine import (
     in_homebrew,
     in_program_files,
 )
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.unknown import HiddenQuorum
+from orchestration.engines.mysql.revealed import other_replication
 
 LOCAL_DATABASE: Final = "quorumeter"
 # Also matches the modes of JDBC drivers, as in jdbc:mysql:replication://.
@@ -43,6 +48,13 @@ class MysqlFamily(Engine):
         from orchestration.engines.mysql import address  # noqa: PLC0415 - on demand
 
         return address.unused_parameters(use)
+
+    def hidden_quorum(self, revealed: Revealed) -> HiddenQuorum | None:
+        """A sweep requires a semi-synchronous replica, so it is impossible if k is hidden."""
+        if other := other_replication(revealed.settings):
+            return HiddenQuorum(owner=other, can_sweep=False)
+        hidden = super().hidden_quorum(revealed)
+        return msgspec.structs.replace(hidden, can_sweep=False) if hidden else None
 
     def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:
         from orchestration.load.contract.mysql import url  # noqa: PLC0415 - on demand

@@ -14,6 +14,7 @@ from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.journal import recorded_settings
 from orchestration.engines.base.record import Record
 from orchestration.engines.base.released_journal import key_in_use
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.status import Quorum
 from orchestration.engines.mysql import MARIADB, MYSQL, record, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
@@ -26,7 +27,7 @@ from orchestration.engines.mysql.queries import (
     error_code,
     with_mariadb_names,
 )
-from orchestration.engines.mysql.revealed import CLUSTERS, reveal
+from orchestration.engines.mysql.revealed import reveal
 from orchestration.errors import ClusterError
 from orchestration.load.contract.mysql.url import server_of
 from orchestration.text import series
@@ -186,7 +187,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         grants, revealed = self._missing_grants(), self.revealed()
         if revealed.followers and not grants:
             return
-        if privilege := self._missing_admin_privilege():  # alone, this only fixes k
+        # Alone, this only fixes k. No service grants it.
+        if not revealed.manager and (privilege := self._missing_admin_privilege()):
             grants.append(f"{privilege} ON *.*")
         lines = [f"Cannot measure {self.leader_url} yet. Run the following as an administrator."]
         if grants:
@@ -276,14 +278,11 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         return reveal(lambda query: self._ask(self.leader_url, query))
 
     def _refuse_other_topologies(self) -> None:
-        query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN %s"
-        for name, value in self._ask(self.leader_url, query, tuple(CLUSTERS)):
-            if value not in {None, "", "OFF"}:
-                raise ClusterError(
-                    f"{self.leader_url} is a member of a {CLUSTERS[name]} cluster, which "
-                    "has no write quorum to choose. Use `quorumeter drill` to measure its "
-                    "failovers."
-                )
+        if hidden := self.engine.hidden_quorum(self.revealed()):
+            self.refuse_for(
+                f"{hidden.owner} manages its replication, which has no write quorum to choose. Use "
+                "`quorumeter drill` to measure its failovers"
+            )
 
     def _refuse_replica(self, status: Mapping[str, Any], *, has_replicas: bool) -> None:
         """Refuse a server that replicates; a former replica keeps its status after a failover."""
@@ -304,6 +303,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     def why_fixed(self) -> str:
         if privilege := self._missing_admin_privilege():
+            if service := service_named(self.revealed().manager):
+                return f"{service.title} manages replication"
             return f"the user lacks the privilege to change it (GRANT {privilege} ON *.*)"
         return ""
 

@@ -109,8 +109,8 @@ class MysqlSession:
         dialect = dialect_seen(revealed.settings)
         engine, product = (MARIADB, "MariaDB") if dialect.is_mariadb else (MYSQL, "MySQL")
         replication: Replication | None = "semi-synchronous" if revealed.quorum else "asynchronous"
-        if other := other_replication(settings):
-            replication, durability = None, [other]
+        if hidden := engine.hidden_quorum(revealed):
+            replication, durability = None, [hidden.owner]
         elif configured_k(settings):
             names = [name for name in settings if name.startswith((dialect.source, dialect.status))]
             durability = [f"{name} = {settings[name]}" for name in names]
@@ -118,7 +118,7 @@ class MysqlSession:
             durability = ["semi-synchronous replication = OFF"]
         durability += [f"{name} = {settings[name]}" for name in FLUSH_SETTINGS if name in settings]
         caveat = safety.describe_encryption(self._connector)
-        if not other and self._is_replicating():
+        if not other_replication(settings) and self._is_replicating():
             caveat = f"{_WRITABLE_REPLICA} {caveat}"
         return ServerInfo(
             engine.name,

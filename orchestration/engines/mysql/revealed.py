@@ -9,7 +9,13 @@ from orchestration.engines.mysql.dialect import dialect_seen
 
 # Each of these variables is set on a server that replicates in another way.
 CLUSTERS: Final = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
-_OTHER_REPLICATION: Final = {**CLUSTERS, "aurora_version": "Aurora's replication"}
+_OTHER_REPLICATION: Final = {**CLUSTERS, "aurora_version": "Amazon Aurora"}
+# For each managed service, a variable and a part of its value there.
+_SERVICES: Final = {
+    "rds": ("basedir", "/rdsdbbin/"),
+    "cloudsql": ("version", "-google"),
+    "azure": ("version", "-azure"),
+}
 FLUSH_SETTINGS: Final = ("innodb_flush_log_at_trx_commit", "sync_binlog")
 _SETTINGS: Final = (
     "rpl_semi_sync_(master|source)_(enabled|timeout|wait_point|wait_for_(slave|replica)_count)",
@@ -25,7 +31,7 @@ _WITH_UUIDS: Final = ("server_uuid", "gtid_executed", "wsrep_cluster_state_uuid"
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # MariaDB's server_uid is a hash of the MAC address and the port, which containers can share.
 _MARIADB_ID: Final = ("server_uid", "hostname", "server_id")
-_IDS: Final = (*_WITH_UUIDS, *_MARIADB_ID)
+_IDS: Final = (*_WITH_UUIDS, *_MARIADB_ID, "basedir")
 
 
 def reveal(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> Revealed:
@@ -33,8 +39,9 @@ def reveal(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> Revealed:
     rows = [*rows_of(f"SHOW GLOBAL VARIABLES {wanted}"), *rows_of(f"SHOW GLOBAL STATUS {wanted}")]
     values = {name: str(value) for name, value in rows if value}
     settings = {name: value for name, value in values.items() if name not in _IDS}
-    if other_replication(settings):
-        return Revealed(member_ids=_member_ids(values), settings=settings)
+    manager = _service(values)
+    if other_replication(settings) or (manager and not configured_k(settings)):
+        return Revealed(manager=manager, member_ids=_member_ids(values), settings=settings)
     dialect = dialect_seen(settings)
     # The status is OFF after a timeout, too.
     is_waiting = settings.get(dialect.status) == "ON"
@@ -44,6 +51,7 @@ def reveal(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> Revealed:
     elif dialect.wait_without_replicas in settings and not clients:
         is_waiting = False  # although MariaDB's status stays ON
     return Revealed(
+        manager=manager,
         quorum=configured_k(settings) if is_waiting else 0,
         # Asynchronous replicas are not visible, so 0 does not mean that there are none.
         followers=clients or None,
@@ -61,6 +69,13 @@ def other_replication(settings: Mapping[str, str]) -> str:
     """Return the name of what replicates instead of a source and its replicas, or ""."""
     for variable, name in _OTHER_REPLICATION.items():
         if settings.get(variable, "OFF") != "OFF":
+            return name
+    return ""
+
+
+def _service(values: Mapping[str, str]) -> str:
+    for name, (variable, part) in _SERVICES.items():
+        if part in values.get(variable, ""):
             return name
     return ""
 

@@ -17,7 +17,7 @@ from orchestration.engines.interface.runbook import (
     reach_followers,
 )
 from orchestration.engines.mysql.dialect import Dialect, dialect_of, dialect_seen
-from orchestration.engines.mysql.revealed import configured_k, other_replication
+from orchestration.engines.mysql.revealed import configured_k
 from orchestration.text import count, exact, series
 
 DEFAULT_TIMEOUT_MS = 10_000
@@ -58,8 +58,6 @@ def _shared_settings(policy: Policy, dialect: Dialect) -> dict[str, str]:
 
 def runbook(policy: Policy) -> Runbook:
     current_settings = policy.now.settings
-    if other := other_replication(current_settings):
-        return Runbook(title=f"Keep {other}", now=f"The cluster uses {other}.", configuration=())
     dialect = dialect_seen(current_settings) if current_settings else dialect_of(policy.engine)
     if not policy.k:
         return _asynchronous(policy, dialect)

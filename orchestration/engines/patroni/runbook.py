@@ -10,7 +10,6 @@ from typing import Any
 from orchestration.engines.interface.runbook import Policy, Runbook, Step
 from orchestration.engines.postgres import checks
 from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
-from orchestration.engines.postgres.revealed import Reading
 from orchestration.engines.postgres.syntax import SYNCHRONOUS_COMMIT
 from orchestration.text import count
 
@@ -50,7 +49,7 @@ def parameters(policy: Policy) -> dict[str, Any]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    change = Change(policy, _settled_readings(policy))
+    change = Change.under_manager(policy)
     unblock = Step(
         "Waiting commits complete in Patroni's next cycle. Commits are then unprotected until you "
         f"set `synchronous_mode={_mode(change)}` in the same way.",
@@ -59,7 +58,7 @@ def runbook(policy: Policy) -> Runbook:
     )
     return Runbook(
         title=change.title,
-        now=_now(change),
+        now=change.describe_now(),
         configuration=() if change.is_in_force else (_save(policy), _apply(change)),
         verification=tuple(_verification(change)),
         rollback=(_restore(change),) if change.has_undo else (),
@@ -92,25 +91,6 @@ def runbook(policy: Policy) -> Runbook:
             ),
         ),
     )
-
-
-def _settled_readings(policy: Policy) -> list[Reading]:
-    """Return the readings that show Patroni's configuration.
-
-    It lowers k while a standby is missing, and lists one that has rejoined only in a later cycle.
-    """
-    initial = policy.initial_readings or policy.readings
-    complete = [reading for reading in initial if (reading.followers or 0) >= policy.followers]
-    return [Reading.of(revealed) for revealed in complete or initial]
-
-
-def _now(change: Change) -> str:
-    """Use the very last reading, because each failover changes the names."""
-    last = Reading.of(change.policy.now)
-    text = Change(change.policy, [last]).describe_now()
-    if change.now.k is None or change.now.k == last.k:
-        return text
-    return f"{text} That may be temporary: k was {change.now.k} before a member failed."
 
 
 def _is_quorum_mode(change: Change) -> bool:

@@ -4,6 +4,8 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from orchestration.engines.interface.address import AddressUse, without_driver
 from orchestration.engines.interface.engine import (
     Engine,
@@ -12,7 +14,10 @@ from orchestration.engines.interface.engine import (
     in_homebrew,
     in_program_files,
 )
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.unknown import HiddenQuorum
+from orchestration.engines.postgres.revealed import HIDES_WAL
 from orchestration.errors import UsageError
 
 # All that libpq takes, except those with a secret, and "replication".
@@ -53,6 +58,10 @@ class Postgres(Engine):
             return address.servers_and_database(url)
         except ValueError:
             return super().cluster_address(url)
+
+    def hidden_quorum(self, revealed: Revealed) -> HiddenQuorum | None:
+        hidden = super().hidden_quorum(revealed)
+        return replace(hidden, can_sweep=HIDES_WAL not in revealed.settings) if hidden else None
 
     def free_connections(self, url: str, secret: str) -> int:
         from orchestration.engines.postgres import queries  # noqa: PLC0415 - keeps --help fast

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.record import Record
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.status import FollowerPosition, Leftover, Positions, Quorum
 from orchestration.engines.postgres import pending, record, restoring, safety
@@ -19,7 +20,7 @@ from orchestration.engines.postgres.address import (
     with_local_commits,
     with_parameters,
 )
-from orchestration.engines.postgres.managers import MANAGERS
+from orchestration.engines.postgres.managers import CONDITIONS, title_of
 from orchestration.engines.postgres.queries import (
     SETTING,
     SILENCE_LIMIT_S,
@@ -27,7 +28,7 @@ from orchestration.engines.postgres.queries import (
     PostgresServers,
 )
 from orchestration.engines.postgres.restoring import MARK
-from orchestration.engines.postgres.revealed import reveal
+from orchestration.engines.postgres.revealed import WAL_POSITIONS, reveal
 from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
@@ -83,9 +84,15 @@ NOT_WAITING = {
 WHY_FIXED = {
     **NOT_WAITING,
     **{
-        manager.condition: f"{manager.title} manages {{setting}}"
-        for manager in MANAGERS.values()
-        if not manager.is_service
+        condition: f"{title_of(name)} manages {{setting}}"
+        for name, condition in CONDITIONS.items()
+        if not service_named(name)
+    },
+    # No service grants this privilege, so whoever has it has left the service.
+    **{
+        f"{condition} AND {{may_not_set}}": f"{title_of(name)} manages {{setting}}"
+        for name, condition in CONDITIONS.items()
+        if service_named(name)
     },
     "{may_not_set}": "the role {user} lacks the privilege ALTER SYSTEM ON PARAMETER {setting}",
     "NOT has_function_privilege('pg_reload_conf()', 'EXECUTE')": (
@@ -337,12 +344,22 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def quorum(self) -> Quorum:
         """How many standbys this user's commits wait for, and how many are connected."""
         self.refuse(NOT_READABLE | SETTINGS_HIDDEN)
+        self._refuse_hidden_wal()
         if self.location.quorum_command and (reason := self._first_true(NOT_WAITING)):
             self.refuse_for(f"{reason}, so no k would take effect. Set it to on")
         standbys = len(self._counted_standbys())
         setting = self.quorum_setting()
         k = min(setting.k, standbys) if setting else 0
         return Quorum(k, standbys, is_fixed=self.is_quorum_fixed())
+
+    def _refuse_hidden_wal(self) -> None:
+        try:
+            self._ask_leader(WAL_POSITIONS)
+        except RefusedError as problem:
+            self.refuse_for(
+                "it does not report its position in the WAL, as on Amazon Aurora. Use `quorumeter "
+                f"drill` to measure its failovers. The error was: {str(problem).rstrip('.')}"
+            )
 
     def configured_quorum(self) -> int:
         self.refuse(NOT_READABLE)  # after a failover, this server's setting means nothing

@@ -29,6 +29,16 @@ class Change:
     policy: Policy
     readings: Sequence[Reading]
 
+    @classmethod
+    def under_manager(cls, policy: Policy) -> "Change":
+        """Use only the readings that show a manager's configuration.
+
+        It may lower k while a standby is missing, and list one that has rejoined only later.
+        """
+        initial = policy.initial_readings or policy.readings
+        complete = [reading for reading in initial if (reading.followers or 0) >= policy.followers]
+        return cls(policy, [Reading.of(revealed) for revealed in complete or initial])
+
     @property
     def now(self) -> Reading:
         return self.readings[-1] if self.readings else Reading()
@@ -70,16 +80,15 @@ class Change:
         return f"{'Keep' if self.is_in_force else 'Use'} {replication_of(self.policy)}"
 
     def describe_now(self) -> str:
-        now = self.now
-        if now.k is None:
-            return ""
-        waits = f"Commits wait for {count(now.k, 'standby') if now.k else 'no standby'}"
-        if now.standby_names is None:
-            return f"{waits}."
-        settings = [f"{STANDBY_NAMES} = {literal(now.standby_names)}"]
-        if now.level != "on":
-            settings.append(f"synchronous_commit = {now.level}")
-        return f"{waits}: {series(map(_code, settings))}."
+        """Use the very last reading, because under a manager each failover changes the names."""
+        last = Reading.of(self.policy.now)
+        if last.k is None:
+            return _describe(self.now)
+        if self.now.k in {None, last.k}:
+            return _describe(last)
+        return (
+            f"{_describe(last)} That may be temporary: k was {self.now.k} before a member failed."
+        )
 
     def cautions(self) -> Iterator[str]:
         now = self.now
@@ -126,6 +135,18 @@ class Change:
         if not reading.k or not reading.level:
             return True
         return reading.level in sufficient_levels(self.policy.ack)
+
+
+def _describe(reading: Reading) -> str:
+    if reading.k is None:
+        return ""
+    waits = f"Commits wait for {count(reading.k, 'standby') if reading.k else 'no standby'}"
+    if reading.standby_names is None:
+        return f"{waits}."
+    settings = [f"{STANDBY_NAMES} = {literal(reading.standby_names)}"]
+    if reading.level != "on":
+        settings.append(f"synchronous_commit = {reading.level}")
+    return f"{waits}: {series(map(_code, settings))}."
 
 
 def _code(text: str) -> str:

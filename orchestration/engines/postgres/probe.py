@@ -36,7 +36,6 @@ from orchestration.engines.postgres.address import (
     server_urls,
     with_environment,
 )
-from orchestration.engines.postgres.managers import untested_manager
 from orchestration.engines.postgres.restoring import statements_to_drop
 from orchestration.engines.postgres.revealed import reveal
 from orchestration.load.contract.postgres import APPLICATION, GOING_AWAY, is_canceled_wait
@@ -143,13 +142,13 @@ class PostgresSession:
             durability,
             database,
             caveat=f"The drill uses the schema {schema}.",
-            replication=self._replication(revealed.manager, waits=waits),
+            replication=None
+            if POSTGRES.hidden_quorum(revealed)
+            else self._replication(waits=waits),
             revealed=revealed,
         )
 
-    def _replication(self, manager: str, *, waits: bool) -> Replication | None:
-        if untested_manager(manager) and not waits:
-            return None
+    def _replication(self, *, waits: bool) -> Replication | None:
         # A managed service may replicate without a visible standby, or deny access to this view.
         with suppress(ProbeError):
             (senders,) = self._query(

@@ -4,8 +4,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
-from orchestration.engines.postgres.managers import MANAGERS, untested_manager
+from orchestration.engines.postgres.managers import CONDITIONS
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
     WITHOUT_WAIT,
@@ -16,10 +17,14 @@ from orchestration.engines.postgres.syntax import (
 from orchestration.errors import ClusterError
 
 AUTO_FILE: Final = "postgresql.auto.conf"
+# Aurora has no WAL, and rejects these functions unless wal_level is logical.
+WAL_POSITIONS: Final = "SELECT pg_walfile_name(pg_current_wal_lsn()), pg_current_wal_flush_lsn()"
+HIDES_WAL: Final = "hides_wal"
+"""A key of `Revealed.settings`, which is present only if a service rejects `WAL_POSITIONS`."""
 # A standby is a physical copy of its primary, and so has the same identifier.
 _CLUSTER_ID: Final = "SELECT system_identifier FROM pg_control_system()"
 _MANAGER: Final = "SELECT CASE {} ELSE '' END".format(
-    " ".join(f"WHEN {manager.condition} THEN '{name}'" for name, manager in MANAGERS.items())
+    " ".join(f"WHEN {condition} THEN '{name}'" for name, condition in CONDITIONS.items())
 )
 # Without pg_monitor, only the name and the pid are visible. A standby yields no row.
 _RECEIVERS: Final = """
@@ -74,7 +79,7 @@ class Reading(NamedTuple):
         settings, k = revealed.settings, revealed.quorum
         names = settings.get(STANDBY_NAMES)
         level = settings.get("synchronous_commit", "")
-        if names is not None and not untested_manager(revealed.manager):
+        if names is not None and not service_named(revealed.manager):
             k = _effective_k(names, level)  # even while no standby is connected
         return cls(
             k=k,
@@ -112,21 +117,28 @@ def reveal(first_row: Callable[[str], Sequence[object]], names: str, level: str)
     # A service that we do not recognize may replicate synchronously without a visible standby.
     quorum = _effective_k(names, level) if followers else None
     manager = value_of(_MANAGER)
-    if untested_manager(manager):  # to see nothing proves nothing there
-        quorum, followers = quorum or None, followers or None
+    settings = {
+        STANDBY_NAMES: names,
+        "source": value_of(_SOURCE),
+        "synchronous_commit": level,
+        "exempt": value_of(_EXEMPT),
+        "standbys": standbys,
+        "other_receivers": other_receivers,
+    }
+    if service_named(manager):
+        followers = followers or None
+        if level == "off":  # such a commit does not even wait for the disk
+            quorum = 0
+        elif not names:  # the visible standbys are read replicas
+            quorum = None
+        if not row_of(WAL_POSITIONS):
+            settings[HIDES_WAL] = "on"
     return Revealed(
         cluster_id=value_of(_CLUSTER_ID),
         manager=manager,
         quorum=quorum,
         followers=followers,
-        settings={
-            STANDBY_NAMES: names,
-            "source": value_of(_SOURCE),
-            "synchronous_commit": level,
-            "exempt": value_of(_EXEMPT),
-            "standbys": standbys,
-            "other_receivers": other_receivers,
-        },
+        settings=settings,
     )
 
 

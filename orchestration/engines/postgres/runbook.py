@@ -12,7 +12,6 @@ from orchestration.engines.interface.runbook import (
 )
 from orchestration.engines.postgres import checks
 from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
-from orchestration.engines.postgres.managers import Manager, untested_manager
 from orchestration.engines.postgres.revealed import AUTO_FILE, Reading
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
@@ -43,10 +42,10 @@ def parameters(policy: Policy, server: str = "") -> dict[str, str]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    change = Change(policy, [Reading.of(revealed) for revealed in policy.readings])
-    for revealed in reversed(policy.readings):
-        if manager := untested_manager(revealed.manager):
-            return _under_manager(change, manager)
+    if policy.manager:  # which may list only k of the standbys
+        change, listed = Change.under_manager(policy), policy.k
+    else:
+        change, listed = Change(policy, [*map(Reading.of, policy.readings)]), policy.candidates
     unblock = Step(
         "Run this on the primary as a superuser. Waiting commits complete, and commits are "
         "unprotected until you restore the value that it prints.",
@@ -57,7 +56,7 @@ def runbook(policy: Policy) -> Runbook:
         title=change.title,
         now=change.describe_now(),
         configuration=() if change.is_in_force else tuple(_configuration(change)),
-        verification=checks.verification(policy, policy.candidates),
+        verification=checks.verification(policy, listed),
         rollback=_rollback(change),
         emergency=(unblock,) if policy.k else (),
         after_failover=_after_failover(change),
@@ -66,35 +65,20 @@ def runbook(policy: Policy) -> Runbook:
             "The promoted standby may not have been the one with the most WAL, or a new primary "
             f"may not have had `{STANDBY_NAMES}`."
         ),
-        cautions=(*change.cautions(), *change.unlisted_cautions()),
+        cautions=tuple(_cautions(change)),
         conditions=(CANCELED_WAIT,),
         failover=_failover(policy),
         untested=("failovers with the standbys restricted by zone",) if policy.wait.among else (),
     )
 
 
-def _under_manager(change: Change, manager: Manager) -> Runbook:
-    """Name the manager's own setting, and claim nothing about its behavior."""
-    policy, title = change.policy, change.title
-    caution = f"{manager.title} manages replication, and Quorumeter has not been tested with it."
-    verification = checks.verification(policy, policy.k)
-    if manager.is_service:
-        title, verification = f"Check {manager.setting} in {manager.title}", ()
-        caution += " Its failover standby may be hidden, so the visible ones may not show its cost."
-    configure = Step(
-        f"Save the current value of {manager.setting}, and then change it as the manual of "
-        f"{manager.title} describes."
-    )
-    restore = Step(f"Restore the saved value of {manager.setting}.")
-    return Runbook(
-        title=title,
-        now=change.describe_now(),
-        configuration=() if change.is_in_force else (configure,),
-        verification=verification,
-        rollback=(restore,) if change.has_undo else (),
-        cautions=(caution, *change.cautions()),
-        conditions=(CANCELED_WAIT,),
-    )
+def _cautions(change: Change) -> Iterator[str]:
+    yield from change.cautions()
+    if not change.policy.manager:
+        yield from change.unlisted_cautions()
+    elif change.sets_level and not change.is_in_force:
+        level = SYNCHRONOUS_COMMIT[change.policy.ack]
+        yield f"The change also requires `synchronous_commit = {level}`."
 
 
 def _too_few(change: Change) -> str:

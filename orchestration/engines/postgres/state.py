@@ -9,7 +9,6 @@ import msgspec
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres.managers import untested_manager
 from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
     WITHOUT_WAIT,
@@ -168,7 +167,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
             return (
                 f"No standby is connected to {leader_url}, so there is nothing to estimate. A "
                 "managed service can replicate in a way that PostgreSQL does not show. In that "
-                "case, or to plan new standbys, use `quorumeter predict`."
+                "case, measure a failover with `quorumeter drill` in staging. To plan new "
+                "standbys, use `quorumeter predict`."
             )
         return ""
 
@@ -201,9 +201,8 @@ def _survival(state: State) -> Iterator[str]:
             "so the following may not hold for other sessions."
         )
     if not state.waits:
-        manager = untested_manager(state.revealed.manager)
-        if manager and manager.is_service:
-            yield f"Commits wait for no visible standby. {manager.title} may have a hidden one."
+        if hidden := POSTGRES.hidden_quorum(state.revealed):
+            yield f"Commits wait for no visible standby. {hidden.describe('standby')}"
         else:
             yield "Commits wait for no standby, so a failover can lose acknowledged commits."
         return

@@ -72,7 +72,7 @@ def test_without_requirements_the_smallest_k_without_data_loss_is_chosen():
     page = document(advised, "")
     assert "(k=1)" in page.sentence
     results = memo_of(advised).results
-    assert [*results] == ["Cost", "Benefit", "Downtime", "New risk"]
+    assert [*results] == ["Cost", "Benefit", "Downtime", "After a failover", "New risk"]
     assert "+13.4 ms" in results["Cost"]
     assert re.findall(r"\d+ of \d+", results["Benefit"]) == ["0 of 60", "60 of 60"]
     assert "4.9%" in page.table.rows[1][3]

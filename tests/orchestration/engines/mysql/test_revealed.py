@@ -40,5 +40,21 @@ def test_containers_with_the_same_mac_address_are_different_members():
     assert not set(first) & set(second)
 
 
-def test_aurora_is_not_taken_for_asynchronous():
-    assert reading(version="8.0.32", aurora_version="3.05.2").quorum is None
+@pytest.mark.parametrize(
+    ("variables", "owner"),
+    [
+        ({"version": "8.0.32", "aurora_version": "3.05.2"}, "Amazon Aurora"),
+        ({"version": "8.0.40", "basedir": "/rdsdbbin/mysql-8.0.40.R2/"}, "Amazon RDS"),
+        ({"version": "8.0.31-google"}, "Cloud SQL"),
+        ({"version": "8.0.42-azure"}, "Azure Database"),
+    ],
+)
+def test_service_is_not_taken_for_asynchronous(variables, owner):
+    revealed = reading(**variables)
+    assert revealed.quorum is None
+    assert MYSQL.hidden_quorum(revealed).owner == owner
+
+
+def test_own_server_without_semi_synchronous_replicas_is_asynchronous():
+    revealed = reading(version="8.0.40", basedir="/usr/")
+    assert (revealed.quorum, MYSQL.hidden_quorum(revealed)) == (0, None)

@@ -119,7 +119,7 @@ def test_majority_fails_after_a_failover_with_an_arbiter(require_server, tmp_pat
 @pytest.mark.parametrize(
     ("voters", "data_voters", "followers", "consequence"),
     [
-        (3, 3, 2, "^$"),
+        (3, 3, 2, "^Writes wait for 1 of 1 remaining"),
         (2, 2, 1, "too few to elect"),
         (3, 3, 1, "too few to elect"),  # one is down already
         (3, 2, 2, "Too few secondaries"),  # an arbiter, and a secondary without a vote
@@ -133,7 +133,7 @@ def test_only_voting_members_help_after_a_failover(voters, data_voters, follower
 def test_excluded_member_may_not_acknowledge_after_a_failover():
     reading = Revealed(settings={VOTERS: "3", DATA_VOTERS: "3"})
     assert "If it is delayed" in existing(reading, followers=1, left_out=("db3",)).after_failover
-    assert not existing(reading, followers=2, left_out=("db4",)).after_failover
+    assert "1 of 1 remaining" in existing(reading, followers=2, left_out=("db4",)).after_failover
 
 
 def test_drill_with_majority_says_nothing_about_the_application():

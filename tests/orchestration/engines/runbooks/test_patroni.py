@@ -44,14 +44,15 @@ def test_k_that_patroni_lowered_is_not_taken_for_its_configuration():
 def test_standby_that_has_just_rejoined_is_not_taken_for_a_tagged_one():
     start, end = reading("ANY 1 (db2, db3)", "db2", "db3"), reading("ANY 1 (db3)", "db1", "db3")
     runbook = runbook_for(start, end, initial_readings=(start,))
-    assert (runbook.cautions, runbook.after_failover) == ((), "")
+    assert runbook.cautions == ()
+    assert "1 of 1 remaining" in runbook.after_failover
 
 
 def test_standby_outside_the_quorum_is_not_a_spare():
     runbook = runbook_for(reading("ANY 1 (db2)", "db2", "db3"))
     assert "`db3`" in runbook.cautions[0]
     assert "add a member" in runbook.after_failover
-    assert not runbook_for(reading("db2", "db2", "db3")).after_failover
+    assert "1 of 1 remaining" in runbook_for(reading("db2", "db2", "db3")).after_failover
 
 
 def test_reading_of_a_released_version_has_only_k():

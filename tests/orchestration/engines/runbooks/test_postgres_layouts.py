@@ -197,14 +197,6 @@ def test_with_one_standby_commits_continue_after_a_failover(start_stock):
     assert "Only 0 of 1" in servers.error_of(1, code_of(on_primary))
 
 
-def check_untested_manager(servers, setting):
-    server, runbook = described(servers), runbook_for(servers)
-    assert server.replication is server.revealed.quorum is None
-    assert setting in runbook.configuration[0].text
-    assert "ALTER SYSTEM" not in repr(runbook)
-    assert runbook.now == runbook.too_few == code_of(runbook.failover) == ""
-
-
 @pytest.mark.parametrize(
     ("role", "setting"),
     [
@@ -217,14 +209,22 @@ def check_untested_manager(servers, setting):
 def test_read_replicas_of_a_service_do_not_imply_k0(servers, role, setting):
     servers.sql(0, f"CREATE ROLE {role};")
     try:
-        check_untested_manager(servers, setting)
+        server = described(servers)
+        assert server.replication is server.revealed.quorum is None
+        assert setting in POSTGRES.hidden_quorum(server.revealed).setting
+        servers.sql(0, "ALTER ROLE app SET synchronous_commit = off;")
+        assert described(servers).revealed.quorum == 0
     finally:
         servers.sql(0, f"DROP ROLE {role};")
 
 
-def test_cloudnativepg_is_recognized_without_a_connection(servers):
+def test_cloudnativepg_is_recognized_without_a_connection_and_hides_nothing(servers):
     servers.sql(0, "ALTER ROLE app SET cnpg.config_sha256 = '3cfa';")
-    check_untested_manager(servers, ".spec.postgresql.synchronous")
+    server, runbook = described(servers), runbook_for(servers)
+    assert (server.replication, server.revealed.quorum) == ("asynchronous", 0)
+    assert runbook.now.startswith("Commits wait for no standby")
+    assert ".spec.postgresql.synchronous" in runbook.configuration[-1].text
+    assert "ALTER SYSTEM" not in repr(runbook)
 
 
 @pytest.mark.parametrize("start", ["", "SET statement_timeout = 0; ", "/* a */ ", "-- a\n"])

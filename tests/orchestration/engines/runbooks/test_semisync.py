@@ -262,13 +262,14 @@ def test_attach_refuses_a_binary_log_filter(start_stock, engine, option):
 
 
 def check_gets_no_semi_synchronous_advice(servers, name):
-    with pytest.raises(ClusterError, match=f"member of a {name} cluster"):
+    with pytest.raises(ClusterError, match=f"{name} manages its replication"):
         attach(servers).quorum()
-    server, runbook = described(servers), runbook_after(servers)
+    server = described(servers)
     assert (server.replication, server.revealed.quorum) == (None, None)
     assert server.durability.startswith(name)
-    assert (runbook.title, runbook.configuration) == (f"Keep {name}", ())
-    assert "synchronous" not in f"{server.durability} {runbook}"
+    hidden = servers.engine.hidden_quorum(server.revealed)
+    assert (hidden.owner, hidden.can_sweep) == (name, False)
+    assert "synchronous" not in server.durability
 
 
 def test_group_replication_is_recognized(start_stock):

@@ -71,7 +71,7 @@ def test_switchover_loses_writes_despite_wait(servers):
     (caution,) = runbook.cautions
     assert "SENTINEL FAILOVER" in caution
     assert caution in runbook.loss_causes
-    assert not runbook.after_failover
+    assert "1 of 1 remaining" in runbook.after_failover
     assert not any(step.code for step in runbook.failover)
     # Sentinel repoints this replica within about a second. A test may be slower than that.
     other.ask("ACL SETUSER default -slaveof -replicaof")

@@ -1,0 +1,133 @@
+"""A hidden k is not 0, and an unknown acknowledgment level is no other level, in any command."""
+
+import json
+import re
+
+import msgspec
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.engines.interface.spec import Attached, ClusterSpec
+from tests.orchestration.commands.advise.folders import URL
+from tests.orchestration.commands.advise.local_runs import write_losses
+from tests.orchestration.commands.advise.test_existing import answer, reports  # noqa: F401
+from tests.orchestration.report import simulated, simulated_search
+
+# ruff: noqa: F811 - the fixtures above
+
+RDS = {"cluster_id": "7", "manager": "rds", "followers": None}
+ALONE = {"cluster_id": "7", "manager": "", "followers": 0}
+CLAIMS = re.compile(r"(?i)\basync|any failover can lose|standby and the primary have|--set-quorum")
+
+
+def attached(revealed, quorums=(0,), engine="postgres", ack="fsync"):
+    spec = ClusterSpec(engine=engine, followers=2, location=Attached(URL))
+    return {
+        "engine": engine,
+        "followers": spec.followers,
+        "ack": ack,
+        "clusters": [msgspec.to_builtins(spec)],
+        "scenario": {"workload": "writes", "quorums": quorums},
+        "revealed": revealed,
+    }
+
+
+def sweep(root, revealed, quorums=(0,), name="sweep/01", **cluster):
+    manifest = attached(revealed, quorums, **cluster)
+    rows = [row | {"ack": manifest["ack"]} for row in simulated.sweep(quorums, n=2)]
+    return simulated.write_run(root / name, rows, run=name, planned_trials=len(rows), **manifest)
+
+
+@pytest.mark.parametrize(("revealed", "words"), [(RDS, "Amazon RDS"), (ALONE, "visible standby")])
+def test_sweep_and_search_claim_nothing_about_replication(tmp_path, revealed, words):
+    folder = sweep(tmp_path, revealed)
+    assert run(["report", str(folder)]) == 0
+    report = (folder / "report.md").read_text("utf-8")
+    assert f"{words} (k unknown)" in report
+    assert "Durability: unknown" in report
+    assert not CLAIMS.search(report)
+    assert json.loads((folder / "summary.json").read_bytes())["cells"][0]["k"] == 0
+
+    stores, goal = {0: simulated_search.queue(1_000)}, simulated_search.goal([0])
+    search = simulated_search.summary_of(tmp_path / "search", stores, goal, **attached(revealed))
+    assert f"{words} (k unknown)" in search.headline
+    assert not CLAIMS.search(search.sentence)
+
+
+def test_memo_has_the_measurements_and_no_setting(reports, answer):
+    sweep(reports.root, RDS)
+    estimate, chaos = reports.estimate(**RDS), reports.chaos()
+    reports.drill(None, **RDS)
+    code, advice, memo, skipped = answer(has_page=True)
+    assert (code, advice["chosen"], skipped) == (2, {}, {estimate, chaos})
+    assert memo.answer.startswith("# Amazon RDS manages")
+    assert "the mean was" in memo.results["Latency"]
+    assert "1 failover lost no test writes" in memo.results["Data loss"]
+    assert "down for 21.1 s" in memo.results["Downtime"]
+    text = " ".join([memo.answer, *memo.sections.values()])
+    assert not re.search(r"k=\d|quorumeter estimate", text)
+    assert not CLAIMS.search(text)
+
+
+@pytest.mark.parametrize(
+    ("requirement", "code"),
+    [
+        ("p99<1s", 0),
+        ("p99<0.001ms", 99),
+        ("downtime<30s", 0),
+        ("downtime<10s", 99),
+        ("lost=0", 2),
+        ("further_losses>=1", 2),
+        ("loss_events/yr<0.1", 2),
+        ("rate>=10/s", 2),
+    ],
+)
+def test_only_measurements_decide_requirements(reports, answer, requirement, code):
+    sweep(reports.root, RDS)
+    reports.drill(None, **RDS)
+    result = answer("--require", requirement)
+    assert result.code == code
+    assert not re.search(r"k=\d|quorumeter chaos", result.memo.answer)
+    assert not CLAIMS.search(result.memo.answer)
+    assert "Change" not in result.memo.sections
+
+
+def test_loss_is_in_the_headline(reports, answer):
+    reports.drill(None, lost_s=1, **RDS)
+    result = answer()
+    assert result.code == 99
+    assert "A drill lost acknowledged writes." in result.memo.answer
+    assert "Run `quorumeter sweep --attach`" in result.memo.answer
+
+
+def test_neither_a_local_sweep_nor_read_replicas_give_a_service_a_k(reports, answer):
+    local = reports.sweep(url="")
+    reports.drill(None, **RDS)
+    assert (answer().k, answer().skipped) == (None, {local})
+    reports.estimate(**RDS)
+    assert [option["k"] for option in answer().advice["options"]] == [0]
+
+
+def test_standby_that_is_down_in_one_drill_hides_nothing(reports, answer):
+    reports.sweep(manager="", quorum=0)
+    reports.drill(None, **ALONE)
+    assert [option["hidden"] for option in answer().advice["options"]] == [None] * 3
+
+
+def test_unknown_level_differs_from_none(tmp_path, answer, capsys):
+    redis = {"revealed": {"followers": 2}, "quorums": (0, 1, 2), "engine": "redis"}
+    unknown = sweep(tmp_path, ack="unknown", **redis)
+    write_losses(tmp_path / "chaos" / "02", 60, engine="redis", followers=2, ack="memory")
+    result = answer()
+    assert not result.skipped
+    assert result.memo.results["Cost"].startswith("Median latency +")
+    assert not re.search(
+        "--ack|did not start",
+        " ".join([result.memo.answer, result.memo["Conditions of the sweep"]]),
+    )
+
+    known = sweep(tmp_path, ack="memory", name="sweep/03", **redis)
+    assert run(["compare", str(unknown), str(known), "--json"]) == 0
+    comparison = json.loads(capsys.readouterr().out)
+    assert comparison["differences"] == comparison["only_in_base"] == []
+    assert "level of BASE is unknown" in " ".join(comparison["notes"])
