@@ -5,22 +5,33 @@ from __future__ import annotations
 import heapq
 import json
 from enum import StrEnum
+from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.histories.operation import (
     LONGEST_TEXT,
     START,
+    Budget,
     Kind,
     Operation,
     Outcome,
     Verdict,
     shown,
 )
-from orchestration.histories.order import OrderFindings, check_order
-from orchestration.histories.register import RegisterFindings, check_register
-from orchestration.histories.sessions import Endings, SessionFindings, check_sessions, find_endings
+from orchestration.histories.order import OrderFindings, check_order, search_versions
+from orchestration.histories.precedence import search_order
+from orchestration.histories.register import RegisterFindings, check_final_read, check_register
+from orchestration.histories.sessions import (
+    Endings,
+    SessionFindings,
+    check_sessions,
+    find_endings,
+    search_losses,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -29,6 +40,7 @@ if TYPE_CHECKING:
 
 
 _MS = 1_000_000
+_FIRST = (-1,)  # the position of an initial value, unless the store reports one
 
 
 class Model(StrEnum):
@@ -65,23 +77,41 @@ def judge(
     Args:
         operations: In any order.
         model: The consistency model that the store guarantees.
-        steps: The budget of `check_register`.
+        steps: The budget of the search in the reads, and of that for lost writes.
         initial: The value with which each register begins, if any.
     """
     # Appending an empty string changes nothing.
     operations = [op for op in operations if op.value != "" or op.kind is not Kind.APPEND]
-    if initial is not None and operations:
-        operations = [*_initial_writes(operations, initial), *operations]
+    if initial is None or not operations:
+        return _judge(operations, model, steps)
+    writes = _initial_writes(operations, initial)
+    judgment = _judge([*writes, *operations], model, steps)
+    # The position that seems to be that of the initial value may belong to an unknown write of it.
+    keys = {op.key for op in operations if op.value == initial and op.is_relevant and not op.is_ok}
+    unplaced = [replace(op, position=_FIRST) if op.key in keys else op for op in writes]
+    if judgment.verdict is Verdict.VIOLATED and unplaced != writes:
+        return _judge([*unplaced, *operations], model, steps)
+    return judgment
+
+
+def _judge(operations: Sequence[Operation], model: Model, steps: int | None) -> Judgment:
     findings: RegisterFindings | SessionFindings | OrderFindings
+    budget = Budget(steps, len(operations))
     match model:
         case Model.LINEARIZABLE:
             findings = check_register(operations, steps)
+            check_key = partial(check_final_read, budget=budget)
         case Model.SERIALIZABLE:
-            findings = check_order(operations)
+            findings = check_order(operations, steps)
+            check_key = partial(search_versions, budget=budget)
         case Model.SESSION:  # pragma: no branch - there is no other
-            findings = check_sessions(operations)
+            findings = check_sessions(operations, steps)
+            check_key = partial(search_order, budget=budget, allow_stale=True)
     endings = find_endings(operations)
     witness = findings.witness or endings.unwritten
+    are_losses_decided = True
+    if findings.verdict is Verdict.VALID and witness is None:
+        endings, are_losses_decided = search_losses(operations, endings, check_key)
     evidence: Sequence[Operation] = ()
     if witness is not None:
         verdict, reason, evidence = Verdict.VIOLATED, witness.sentence, witness.operations
@@ -89,6 +119,11 @@ def judge(
         verdict = Verdict.VIOLATED
         reason = lost(endings)
         evidence = sorted(endings.lost, key=lambda op: op.start_ns)
+    elif not are_losses_decided:
+        verdict, reason = (
+            Verdict.UNKNOWN,
+            "the search for lost writes reached its step limit, or lacks positions",
+        )
     elif not operations:
         verdict, reason = Verdict.UNKNOWN, "the history contains no operations"
     else:
@@ -115,7 +150,7 @@ def _initial_writes(operations: Sequence[Operation], initial: Value) -> list[Ope
             end_ns=first_ns - _MS,
             key=key,
             value=initial,
-            position=positions.get(key, (-1,)),
+            position=positions.get(key, _FIRST),
         )
         for key in dict.fromkeys(op.key for op in operations)
     ]
@@ -132,18 +167,24 @@ def _count(number: int, noun: str) -> str:
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
+def _why_undecided(findings: RegisterFindings | SessionFindings | OrderFindings) -> str:
+    if isinstance(findings, RegisterFindings):
+        keys = _count(len(findings.undecided), "key")
+        return f"the search reached its step limit with {keys} still undecided"
+    if isinstance(findings, SessionFindings):
+        return "the search for an order of the writes reached its step limit"
+    return (
+        "serializability cannot be checked, because some operations have no position in the "
+        "order of writes"
+    )
+
+
 def _without_violation(
     findings: RegisterFindings | SessionFindings | OrderFindings, endings: Endings
 ) -> tuple[Verdict, str]:
     compared = findings.compared if isinstance(findings, RegisterFindings) else 0
-    if isinstance(findings, RegisterFindings) and findings.undecided:
-        keys = _count(len(findings.undecided), "key")
-        return Verdict.UNKNOWN, f"the search reached its step limit with {keys} still undecided"
     if findings.verdict is Verdict.UNKNOWN:
-        return Verdict.UNKNOWN, (
-            "serializability cannot be checked, because some operations have no position in the "
-            "order of writes"
-        )
+        return Verdict.UNKNOWN, _why_undecided(findings)
     if not findings.reads and not compared:
         # There are only final reads, which show that no write was lost.
         if endings.judged:
@@ -157,8 +198,6 @@ def _without_violation(
     if isinstance(findings, RegisterFindings):
         reason = f"every key is linearizable ({checked})"
     elif isinstance(findings, OrderFindings):
-        if findings.unjudged:
-            checked += f", {findings.unjudged:,} could not be checked"
         reason = f"the history is strictly serializable ({checked})"
     else:
         reason = f"read-your-writes and monotonic reads hold for every client ({checked})"

@@ -37,6 +37,17 @@ class Verdict(StrEnum):
     UNKNOWN = "unknown"
 
 
+def best_verdict(alternatives: Iterable[Verdict]) -> Verdict:
+    """Valid as soon as one alternative is, and violated only if all are."""
+    best = Verdict.VIOLATED
+    for verdict in alternatives:
+        if verdict is Verdict.VALID:
+            return verdict
+        if verdict is Verdict.UNKNOWN:
+            best = verdict
+    return best
+
+
 class Kind(StrEnum):
     READ = "read"
     WRITE = "write"
@@ -112,6 +123,11 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, g
     @property
     def may_have_happened(self) -> bool:
         return self.outcome is not Outcome.FAILED
+
+    @property
+    def is_relevant(self) -> bool:
+        """Whether this is a successful read, or a write that may have taken effect."""
+        return self.is_ok or (self.is_write and self.may_have_happened)
 
     @property
     def done_by_ns(self) -> float:
@@ -256,6 +272,24 @@ def in_turn(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Newest
         yield op, newest
 
 
+# The default budget of a search takes about ten seconds; it is larger from 100,000 operations on.
+LEAST_STEPS = 1_000_000
+STEPS_PER_OPERATION = 10
+
+
+class Budget:
+    """The number of steps left for all searches together. A step examines one operation."""
+
+    def __init__(self, steps: int | None, operations: int = 0) -> None:
+        """Without `steps`, use the default for this many operations."""
+        self.steps = max(LEAST_STEPS, STEPS_PER_OPERATION * operations) if steps is None else steps
+
+    def spend(self, steps: int) -> bool:
+        """Take some steps; false if there are none left."""
+        self.steps -= steps
+        return self.steps >= 0
+
+
 class Witness(NamedTuple):
     """The evidence of a violation."""
 
@@ -333,6 +367,14 @@ def acted(operation: Operation) -> str:
 def unwritten(read: Operation) -> str:
     """Return ``process 4 read 3 from key "x", but no client had written 3``."""
     return f"{acted(read)}, but no client had written {shown(read.observed[0])}"
+
+
+def impossible(operations: Iterable[Operation]) -> Witness:
+    """Describe operations for which a search has found no valid order."""
+    part = sorted(operations, key=lambda op: op.start_ns)
+    last = next((op for op in reversed(part) if op.observed), part[-1])
+    sentence = f"{acted(last)}, but that is impossible in every valid order of the operations"
+    return Witness(sentence, part)
 
 
 def outdated(read: Operation, newer: Operation) -> str:

@@ -24,15 +24,21 @@ from collections import Counter, deque
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
 from orchestration.histories.operation import (
+    START,
+    Budget,
     Kind,
     Operation,
     Verdict,
     Witness,
     acted,
     by_key,
+    impossible,
     unwritten,
 )
+from orchestration.histories.precedence import conflicting, search_order
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -45,8 +51,8 @@ class OrderFindings(NamedTuple):
     # may have seen deletes without a position, and not all combinations were tried.
     verdict: Verdict
     reads: int  # how many reads were checked
-    # How many reads found no value, and may have seen a delete with an unknown outcome. They are
-    # not checked, and may hide a violation.
+    # How many reads found no value, may have seen a delete with an unknown outcome, and could not
+    # be checked. The verdict is then not valid.
     unjudged: int
     witness: Witness | None  # the operations that contradict each other, if any do
 
@@ -62,45 +68,76 @@ class _UndecidedError(Exception):
     """Positions are missing, or the history may be valid in a way that was not tried."""
 
 
-def check_order(operations: Iterable[Operation]) -> OrderFindings:
+def check_order(operations: Iterable[Operation], steps: int | None = None) -> OrderFindings:
     """Check a history by its positions, ignoring final reads.
 
-    Unknown writes that no client saw are also ignored. That can hide a violation, but cannot cause
-    one.
+    `steps` is the budget of the search for the positions of deletes with an unknown outcome.
     """
-    considered, unjudged = _without_doubtful(
-        [
-            op
-            for op in operations
-            if not op.is_final and (op.is_ok or (op.is_write and op.may_have_happened))
-        ]
-    )
+    relevant = [op for op in operations if op.is_relevant and not op.is_final]
+    considered, doubtful = _without_doubtful(relevant)
     verdict, witness = Verdict.VALID, None
     try:
         _Graph(_find_versions(considered)).check()
+        if doubtful:
+            _check_doubtful(relevant, {op.key for op in doubtful}, Budget(steps, len(relevant)))
     except _UndecidedError:
         verdict = Verdict.UNKNOWN
     except _ContradictionFound as contradiction:
         verdict, witness = Verdict.VIOLATED, contradiction.witness
-    reads = sum(not op.is_write for op in considered)
+    unjudged = 0 if verdict is Verdict.VALID else len(doubtful)
+    reads = sum(not op.is_write for op in relevant) - unjudged
     return OrderFindings(verdict, reads, unjudged, witness)
 
 
-def _without_doubtful(operations: Sequence[Operation]) -> tuple[list[Operation], int]:
-    """Drop reads that may have seen an unknown delete. Also return how many were dropped."""
+def _check_doubtful(operations: Sequence[Operation], keys: set[Key], budget: Budget) -> None:
+    """Check the keys whose reads may have seen an unknown delete."""
+    batch_sizes = Counter(_batch_of(op) for op in operations if op.is_write and op.process != START)
+    is_decided = True
+    for key_operations in by_key(op for op in operations if op.key in keys):
+        verdict = search_versions(key_operations, budget)
+        if verdict is Verdict.VIOLATED:
+            witness = impossible(conflicting(key_operations, allow_stale=False))
+            raise _ContradictionFound(witness.sentence, *witness.operations)
+        is_decided &= verdict is Verdict.VALID
+    if not is_decided:
+        raise _UndecidedError
+    # An order for each key proves nothing if batches tie the keys together.
+    if any(op.key in keys and op.is_write and batch_sizes[_batch_of(op)] > 1 for op in operations):
+        try:  # The reads may not need these deletes at all.
+            _Graph(_find_versions(operations)).check()
+        except _ContradictionFound:
+            raise _UndecidedError from None
+
+
+def search_versions(operations: Sequence[Operation], budget: Budget) -> Verdict:
+    """Check one key, whose final reads and reads of no value need not have a position."""
+    loose = [op for op in operations if op.is_final and op.position is None]
+    try:
+        placed = _Placed([op for op in operations if op not in loose])
+    except _ContradictionFound:
+        return Verdict.VIOLATED
+    writes = [replace(op, position=position) for position, op in placed.writes.items()]
+    wanted = {None, *(read.value for read in loose)}
+    spare = [op for op in placed.unknown if op.value in wanted]
+    reads = [op for op in operations if not op.is_write]
+    verdict = search_order([*writes, *spare, *reads], budget, allow_stale=False)
+    return Verdict.UNKNOWN if verdict is Verdict.VIOLATED and placed.doubtful else verdict
+
+
+def _without_doubtful(operations: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
+    """Drop reads that may have seen an unknown delete. Also return these reads."""
     deletes: dict[Key, int] = {}
     for op in operations:
         if op.kind is Kind.DELETE and op.position is None and not op.is_ok:
             deletes[op.key] = min(op.start_ns, deletes.get(op.key, op.start_ns))
-    remaining = [
-        op
-        for op in operations
-        if op.is_write
-        or op.value is not None
-        or op.position is not None
-        or deletes.get(op.key, math.inf) > op.done_by_ns
-    ]
-    return remaining, len(operations) - len(remaining)
+    remaining, doubtful = [], []
+    for op in operations:
+        found_nothing = not op.is_write and op.value is None and op.position is None
+        if found_nothing and deletes.get(op.key, math.inf) <= op.done_by_ns:
+            doubtful.append(op)
+        else:
+            remaining.append(op)
+    return remaining, doubtful
 
 
 class _Graph:
@@ -248,13 +285,15 @@ class _Placed:
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self.writes: dict[Position, Operation] = {}
-        self.unknown: list[Operation] = []  # writes without a response, and so without a position
+        self.unknown: list[Operation] = []  # unknown writes without a position, or never read
+        seen = {(op.value, op.position) for op in operations if not op.is_write}
         for op in operations:
             if not op.is_write:
                 continue
             if op.kind in {Kind.CAS, Kind.APPEND} or (op.is_ok and op.position is None):
                 raise _UndecidedError
-            if op.position is None:
+            was_seen = (op.value, op.position) in seen or (op.value, None) in seen
+            if op.position is None or not (op.is_ok or was_seen):
                 self.unknown.append(op)
                 continue
             other = self.writes.get(op.position)
@@ -264,7 +303,7 @@ class _Placed:
             self.writes[op.position] = op  # if a batch writes a key twice, the later write counts
 
         self.reads = self._place_reads(operations)
-        # Unknown writes that were given a position although others had the same value.
+        # Unknown writes with the same value, of which one was given a position.
         self.doubtful = self._place_unknown()
 
     def _place_reads(self, operations: Sequence[Operation]) -> list[tuple[Position, Operation]]:
@@ -303,10 +342,12 @@ class _Placed:
         doubtful = []
         for position, read in sorted(first.items(), key=lambda item: item[1].done_by_ns):
             if position not in self.writes:
-                matching_writes = [op for op in self.unknown if op.value == read.value]
+                matching_writes = [
+                    op for op in self.unknown if op.value == read.value and op.position is None
+                ]
                 if not matching_writes:
                     raise _ContradictionFound(unwritten(read), read)
-                doubtful += matching_writes[:1] if len(matching_writes) > 1 else []
+                doubtful += matching_writes if len(matching_writes) > 1 else []
                 self.unknown.remove(matching_writes[0])
                 self.writes[position] = matching_writes[0]
             write = self.writes[position]
@@ -364,7 +405,7 @@ def _complete_batches(keys: Sequence[_Placed]) -> None:
     for key in keys:
         for position, write in key.writes.items():
             if (
-                write.position is None
+                not write.is_ok
                 and batch_positions.setdefault(_batch_of(write), position) != position
             ):
                 raise _UndecidedError

@@ -14,7 +14,12 @@ from itertools import accumulate, pairwise
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from msgspec.structs import replace
+
 from orchestration.histories.operation import (
+    LEAST_STEPS,
+    STEPS_PER_OPERATION,
+    Budget,
     Kind,
     Operation,
     Outcome,
@@ -22,7 +27,8 @@ from orchestration.histories.operation import (
     Verdict,
     Versions,
     Witness,
-    acted,
+    best_verdict,
+    impossible,
     in_turn,
     outdated,
     unwritten,
@@ -35,9 +41,6 @@ if TYPE_CHECKING:
     from orchestration.histories.operation import Key
 
 
-# The default budget of the search takes about ten seconds; it is larger from 100,000 operations on.
-LEAST_STEPS = 1_000_000
-STEPS_PER_OPERATION = 10
 _SHRINKING_STEPS = 200_000
 
 
@@ -77,9 +80,8 @@ def check_register(operations: Iterable[Operation], steps: int | None = None) ->
         by_key[op.key].append(op)
         reads += is_read
         compared += op.kind is Kind.CAS and outcome is Outcome.OK
-    if steps is None:
-        steps = max(LEAST_STEPS, STEPS_PER_OPERATION * sum(map(len, by_key.values())))
-    budget = Budget(steps)
+    budget = Budget(steps, sum(map(len, by_key.values())))
+    steps = budget.steps
     first_witness: Witness | None = None
     keys_by_verdict: dict[Verdict, list[Key]] = {verdict: [] for verdict in Verdict}
     # Keys with few operations first, so that a long search does not use up their budget.
@@ -112,20 +114,59 @@ def _check_key(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict
     witness = find_unwritten(operations, versions) or _find_outdated(operations, versions)
     if witness:
         return Verdict.VIOLATED, witness
-    # If the positions explain the history, it is linearizable. If not, they may be wrong.
-    order = check_order(operations)
-    if order.verdict is Verdict.VALID and not order.unjudged:
-        return Verdict.VALID, None
-    verdict = find_order(operations, budget)
+    verdict = _search(operations, budget)
     if verdict is not Verdict.VIOLATED:
         return verdict, None
     shrinking_budget = Budget(_SHRINKING_STEPS)
     part = _smallest_part(
         operations, lambda some: find_order(some, shrinking_budget) is Verdict.VIOLATED
     )
-    last = next(op for op in reversed(part) if op.observed)
-    sentence = f"{acted(last)}, but that is impossible in every valid order of the operations"
-    return verdict, Witness(sentence, part)
+    return verdict, impossible(part)
+
+
+def check_final_read(operations: Sequence[Operation], budget: Budget) -> Verdict:
+    """Check whether the final read of a key can follow all of its acknowledged writes.
+
+    It need not follow the other reads, which may have seen an unknown write that was then lost. So
+    it is tried from each moment at which the last acknowledged write can have taken effect.
+    """
+    operations = _without_unseen(operations)
+    writes = [op for op in operations if op.is_write and op.is_ok]
+    from_ns = max(op.start_ns for op in writes)
+    until_ns = max(op.done_by_ns for op in writes)
+    moments_ns = {op.start_ns for op in operations if from_ns <= op.start_ns <= until_ns}
+    # Without unknown writes the last value stays, so that the last moment allows every order.
+    if all(op.is_ok for op in operations):
+        moments_ns = {max(moments_ns)}
+    return best_verdict(
+        _verdict([_around(op, moment_ns) for op in operations], budget)
+        for moment_ns in sorted(moments_ns, reverse=True)
+    )
+
+
+def _around(op: Operation, moment_ns: int) -> Operation:
+    """Insert a nanosecond after a moment: acknowledged writes end before it, final reads begin."""
+    start_ns = op.start_ns + 1 if op.start_ns > moment_ns else op.start_ns
+    if op.is_final:
+        start_ns = moment_ns + 1
+    if op.end_ns is None or op.end_ns < moment_ns:
+        return replace(op, start_ns=start_ns)
+    end_ns = moment_ns if op.is_write and op.is_ok else op.end_ns + 1
+    return replace(op, start_ns=start_ns, end_ns=end_ns, is_final=False)
+
+
+def _verdict(operations: Sequence[Operation], budget: Budget) -> Verdict:
+    zones = _zones(operations)
+    if zones is None:
+        return _search(operations, budget)
+    return Verdict.VIOLATED if _contradiction(zones) else Verdict.VALID
+
+
+def _search(operations: Sequence[Operation], budget: Budget) -> Verdict:
+    # If the positions explain the history, it is linearizable. If not, they may be wrong.
+    if check_order(operations, STEPS_PER_OPERATION * len(operations)).verdict is Verdict.VALID:
+        return Verdict.VALID
+    return find_order(operations, budget)
 
 
 def _without_unseen(operations: Sequence[Operation]) -> list[Operation]:
@@ -344,18 +385,6 @@ class _Sources:
 _AHEAD = 8
 
 
-class Budget:
-    """The number of steps left for all searches together. A step examines one operation."""
-
-    def __init__(self, steps: int) -> None:
-        self.steps = steps
-
-    def spend(self, steps: int) -> bool:
-        """Take some steps; false if there are none left."""
-        self.steps -= steps
-        return self.steps >= 0
-
-
 class _State(NamedTuple):
     """The operations in the order so far, and the register's value after them."""
 
@@ -412,7 +441,7 @@ class _Search:
         # begins with the text that it leaves.
         has_appends = any(op.kind is Kind.APPEND for op in operations)
         self.texts = (
-            {str(value) for op in self.certain for value in op.observed} if has_appends else None
+            {str(value) for op in operations for value in op.observed} if has_appends else None
         )
         # The last operation that saw each value, for values that were written once.
         times = Counter([None, *(op.value for op in operations if op.is_write)])
@@ -504,7 +533,7 @@ class _Search:
             if op.kind is Kind.READ:
                 reads.append(op)
         return all(
-            state.value is None or str(op.value or "").startswith(str(state.value))
+            _is_prefix(state.value, [] if op.value is None else [str(op.value)])
             for op in reads
             if op.done_by_ns < until_ns
         )

@@ -8,8 +8,11 @@ from functools import cached_property
 from itertools import takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
 from orchestration.histories.operation import (
     START,
+    Budget,
     Kind,
     Newest,
     Operation,
@@ -19,15 +22,18 @@ from orchestration.histories.operation import (
     Versions,
     Witness,
     acted,
+    best_verdict,
     by_key,
+    impossible,
     in_turn,
     shown,
     written,
 )
+from orchestration.histories.precedence import conflicting, search_order
 from orchestration.histories.register import find_unwritten
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
 
 # --------------------------------------------------------------------------------------------------
@@ -39,6 +45,9 @@ if TYPE_CHECKING:
 #
 # A read is stale if it missed a write of any process that was acknowledged before the read began.
 # Stale reads are only counted, since these guarantees allow them.
+#
+# Comparing two operations at a time gives the counts, and explains most violations. If it finds
+# none, a search decides whether one order of the writes satisfies all processes.
 
 
 class SessionFindings(NamedTuple):
@@ -51,17 +60,40 @@ class SessionFindings(NamedTuple):
     witness: Witness | None  # the first violation
 
 
-def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
-    """Check the reads of a history, except final reads, which belong to no session."""
+def check_sessions(operations: Iterable[Operation], steps: int | None = None) -> SessionFindings:
+    """Check the reads of a history, except final reads, which belong to no session.
+
+    `steps` is the budget of the searches for all keys.
+    """
+    keys = list(by_key(op for op in operations if not op.is_final))
+    findings = _compare_pairs(keys)
+    if findings.witness:
+        return findings
+    budget = Budget(steps, sum(map(len, keys)))
+    # Keys with few operations first, so that a long search does not use up their budget.
+    for key_operations in sorted(keys, key=len):
+        if not any(op.observed for op in key_operations):
+            continue
+        verdict = search_order(key_operations, budget, allow_stale=True)
+        if verdict is Verdict.VIOLATED:
+            witness = impossible(conflicting(key_operations, allow_stale=True))
+            return findings._replace(verdict=verdict, witness=witness)
+        if verdict is Verdict.UNKNOWN:
+            findings = findings._replace(verdict=verdict)
+    return findings
+
+
+def _compare_pairs(keys: Iterable[Sequence[Operation]]) -> SessionFindings:
     reads = stale = own_writes_missed = backward = 0
     unwritten: list[Witness] = []
     broken: Witness | None = None
-    for key_operations in by_key(op for op in operations if not op.is_final):
+    for key_operations in keys:
         versions = Versions(key_operations)
         unwritten += filter(None, [find_unwritten(key_operations, versions)])
         own_writes: defaultdict[int | str, Newest] = defaultdict(Newest)
         own_reads: defaultdict[int | str, Newest] = defaultdict(Newest)
         trails: defaultdict[int | str, _Trail] = defaultdict(_Trail)
+        has_appends = any(op.kind is Kind.APPEND for op in key_operations)
         # Operations with the same times may have been in any order, so none counts for another.
         times: tuple[int, int | None] | None = None
         pending: list[tuple[Newest, Version]] = []
@@ -77,7 +109,7 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
                 continue
             missed_write = own_writes[op.process].above(version_read)
             missed_read = own_reads[op.process].above(version_read)
-            if op.position is None and versions.is_written_once(op.value):
+            if op.position is None and not has_appends and versions.is_written_once(op.value):
                 missed_read = missed_read or trails[op.process].read_that_replaced(op)
             trails[op.process].add(op)
             pending.append((own_reads[op.process], version_read))
@@ -217,6 +249,49 @@ def find_endings(operations: Iterable[Operation]) -> Endings:
                 judged += has_survived is not None
                 lost += [write] if has_survived is False else []
     return Endings(judged, lost, **fates, unwritten=unwritten)
+
+
+def search_losses(
+    operations: Sequence[Operation],
+    endings: Endings,
+    check_key: Callable[[Sequence[Operation]], Verdict],
+) -> tuple[Endings, bool]:
+    """Add the losses that only the order of a key's whole history shows.
+
+    `check_key` decides whether a final read can follow all acknowledged writes in a model, which
+    the other reads must satisfy. Also returns whether every key could be decided.
+    """
+    lost = list(endings.lost)
+    is_decided = True
+    keys = {op.key for op in operations if op.is_final} - {op.key for op in lost}
+    for key_operations in by_key(op for op in operations if op.key in keys and op.is_relevant):
+        history = [op for op in key_operations if not op.is_final]
+        acknowledged = [op for op in history if op.is_write and op.is_ok and op.process != START]
+        if not acknowledged or len(history) == 1:  # `find_endings` has decided
+            continue
+        key = _Key(key_operations)
+        last_start_ns = max(op.start_ns for op in acknowledged)
+        last_writes = [op for op in acknowledged if op.done_by_ns >= last_start_ns]
+        last = max(last_writes, key=lambda op: op.done_by_ns)
+        final = [read for read in key.final if read.start_ns > last.done_by_ns]
+        if not final:
+            continue
+        # A lagging replica needs no search.
+        recent = [read for read in final if not any(key.misses(read, op) for op in acknowledged)]
+        is_certainly_last = len(last_writes) == 1 and last.kind is not Kind.APPEND
+        positions = {read.position for read in recent if read.value == last.value}
+        if is_certainly_last and positions & {None, last.position}:
+            continue
+        verdict = best_verdict(check_key([*history, read]) for read in recent)
+        is_decided &= verdict is not Verdict.UNKNOWN
+        if verdict is Verdict.VIOLATED:
+            for write in last_writes:
+                read = replace(final[0], value=write.value, position=write.position)
+                if check_key([*history, read]) is Verdict.VALID:
+                    last = write
+                    break
+            lost.append(last)
+    return endings._replace(lost=lost), is_decided
 
 
 def first_loss(operations: Iterable[Operation], endings: Endings) -> Witness | None:

@@ -1,8 +1,7 @@
-"""Builders and strategies for histories, and brute-force checkers for small ones."""
+"""Builders and strategies for histories."""
 
 from __future__ import annotations
 
-from itertools import combinations, permutations
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -85,32 +84,6 @@ def written_once(draw: st.DrawFn, most: int = 6) -> list[Operation]:
         else op
         for op in drawn
     ]
-
-
-def is_linearizable(history: Sequence[Operation]) -> bool:
-    """Whether some order of some subset of unknown writes explains it, by brute force."""
-    certain = [op for op in history if op.is_ok]
-    unknown = [op for op in history if op.is_write and op.may_have_happened and not op.is_ok]
-    return any(
-        explains(order)
-        for number in range(len(unknown) + 1)
-        for happened in combinations(unknown, number)
-        for order in permutations([*certain, *happened])
-    )
-
-
-def explains(order: Sequence[Operation]) -> bool:
-    """Whether this serial order matches all responses and respects real time."""
-    value: Value = None
-    for number, op in enumerate(order):
-        if any(later.done_by_ns < op.start_ns for later in order[number + 1 :]):
-            return False
-        if op.kind is Kind.READ and op.value != value:
-            return False
-        if op.kind is Kind.CAS and op.expected != value:
-            return False
-        value = f"{value or ''}{op.value}" if op.kind is Kind.APPEND else op.value
-    return True
 
 
 def random_history(

@@ -57,7 +57,7 @@ LOCK = [did("cas", "a", 0, 1), did("cas", "b", 2, 3, expected="a")]
             [*PLACED, *FORGOTTEN],
             "serializable",
             "valid",
-            "the history is strictly serializable (1 read checked, 1 could not be checked)",
+            "the history is strictly serializable (2 reads checked)",
         ),
     ],
 )

@@ -6,9 +6,9 @@ from hypothesis import given, settings
 from orchestration.histories.judgment import Model, judge
 from orchestration.histories.operation import Verdict
 from orchestration.histories.register import Budget, check_register, find_order
+from tests.orchestration.histories.exhaustive import has_order
 from tests.orchestration.histories.small import (
     did,
-    is_linearizable,
     random_history,
     registers,
     texts,
@@ -21,7 +21,7 @@ VALID, VIOLATED, UNKNOWN = Verdict.VALID, Verdict.VIOLATED, Verdict.UNKNOWN
 
 
 def verdict_of(history):
-    return VALID if is_linearizable(history) else VIOLATED
+    return VALID if has_order(history, "linearizable") else VIOLATED
 
 
 @given(registers("read", "read", "write", "delete", "cas"))

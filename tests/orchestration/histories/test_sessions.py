@@ -32,8 +32,6 @@ def test_reads_are_counted_as_by_definition(history):
     findings = check_sessions(history)
     assert (findings.reads, findings.stale) == (len(explained), stale)
     assert (findings.own_writes_missed, findings.backward) == (own, backward)
-    is_sound = len(explained) == len(reads) and own == backward == 0
-    assert findings.verdict is (Verdict.VALID if is_sound else Verdict.VIOLATED)
 
 
 def test_a_stale_read_breaks_no_session():

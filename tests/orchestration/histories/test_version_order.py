@@ -1,9 +1,6 @@
-"""Strict serializability by positions, checked against a brute-force search on small histories."""
+"""Strict serializability by positions: the cases that are easy to get wrong."""
 
 from __future__ import annotations
-
-from collections import Counter
-from random import Random
 
 import pytest
 
@@ -11,25 +8,8 @@ from orchestration.histories.operation import Verdict
 from orchestration.histories.order import check_order
 from orchestration.histories.register import check_register
 from tests.orchestration.histories.small import did
-from tests.orchestration.histories.versioned import is_serializable, random_versioned
 
 VALID, VIOLATED, UNKNOWN = Verdict.VALID, Verdict.VIOLATED, Verdict.UNKNOWN
-HISTORIES = 3_000
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_any_history_is_checked_as_by_definition(seed):
-    """With unknown outcomes, deletes that are forgotten, batches, and values written twice."""
-    random = Random(seed)
-    verdicts: Counter[Verdict] = Counter()
-    for _ in range(HISTORIES // 4):
-        history = random_versioned(random, most=8)
-        verdict, _, unjudged, _ = check_order(history)
-        verdicts[verdict] += 1
-        if verdict is VIOLATED or (verdict is VALID and not unjudged):
-            assert (verdict is VALID) is is_serializable(history), history
-    assert min(verdicts[VALID], verdicts[VIOLATED]) > 50
-    assert verdicts[UNKNOWN] < HISTORIES / 100
 
 
 def put(value, at, position, **more):
@@ -41,6 +21,7 @@ def got(value, at, position, **more):
     return did("read", value, at, at, position=position and (position,), **more)
 
 
+DELETE = did("delete", None, 2, None, outcome="unknown")
 # Two writes at once that had no response.
 BATCH = [did("write", 1, 5, None, outcome="unknown", key=key, process=7) for key in ("a", "b")]
 
@@ -133,6 +114,21 @@ BATCH = [did("write", 1, 5, None, outcome="unknown", key=key, process=7) for key
                 did("delete", None, 8, 11, key="b", position=(3,), process=7),
                 did("read", None, 10, 13, key="a", process=8),
                 did("delete", None, 7, 9, key="b", position=(4,), process=9),
+            ],
+            UNKNOWN,
+        ),
+        # The position of a lost, under-acknowledged write is used again.
+        ([put(1, 1, 1, outcome="under_acknowledged"), put(2, 2, 1), got(2, 3, 1)], VALID),
+        # An unknown delete explains a read of no value, but not that the value returns.
+        ([put(1, 1, 1), DELETE, got(None, 3, None)], VALID),
+        ([put(1, 1, 1), DELETE, got(None, 3, None), got(1, 4, 1)], VIOLATED),
+        # The batch was seen, although an earlier unknown write has the same value.
+        (
+            [
+                did("write", 1, 4, None, outcome="unknown", key="a", process=8),
+                *BATCH,
+                got(1, 10, 2, key="a"),
+                got(1, 11, 2, key="b"),
             ],
             UNKNOWN,
         ),
