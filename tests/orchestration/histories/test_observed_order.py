@@ -129,3 +129,10 @@ def test_final_read_cannot_show_a_write_at_another_position():
 
 def test_final_read_before_the_last_write_has_ended_shows_no_loss():
     assert not judge([*CONCURRENT, op(3, "read", None, (1, 2), is_final=True)]).endings.lost
+
+
+def test_unknown_write_may_vanish_after_it_was_read_during_the_last_writes():
+    writes = [TIMED_OUT, op(2, "write", "b", (0, 9)), op(3, "write", "c", (0, 9))]
+    reads = [op(4, "read", value, (at, at)) for at, value in enumerate("baa", 1)]
+    final = op(5, "read", "b", (20, 21), is_final=True)
+    assert judge([*writes, *reads, final]).verdict == "valid"
