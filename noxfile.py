@@ -62,6 +62,7 @@ PURE_MODULES = (
     "orchestration/histories/judgment.py",
     "orchestration/histories/operation.py",
     "orchestration/histories/order.py",
+    "orchestration/histories/precedence.py",
     "orchestration/histories/register.py",
     "orchestration/histories/sessions.py",
     "orchestration/load/contract/histogram.py",

@@ -24,7 +24,7 @@ from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
-from orchestration.histories.operation import Operation, unwritten
+from orchestration.histories.operation import Operation, impossible, unwritten
 from orchestration.histories.register import check_register
 from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
@@ -257,7 +257,8 @@ def _reworded(part: Part) -> Part:
     if len(witness) == 1:
         reason = unwritten(witness[0])
     elif witness and part.model == "session":
-        reason = behind(witness[-1], witness[0]).sentence
+        first, *between, last = witness
+        reason = (impossible(witness) if between else behind(last, first)).sentence
     elif rechecked := check_register(witness).witness:
         reason = rechecked.sentence
     drawn = part.contradiction

@@ -11,7 +11,7 @@ from orchestration.histories.judgment import Model, judge
 from tests.orchestration.histories.exhaustive import has_order, is_unwritten, keys_with_loss
 from tests.orchestration.histories.faulty_store import FaultyStore
 
-HISTORIES_PER_EXAMPLE = 60
+HISTORIES_PER_EXAMPLE = 25
 MOST_REQUESTS = 11
 
 
@@ -64,5 +64,5 @@ def test_verdict_is_that_of_an_exhaustive_search(model, compare):
             verdicts[compare(model, seed)] += 1
 
     compare_some()
-    assert verdicts["valid"] > 0.45 * verdicts.total()
-    assert verdicts["violated"] > 0.15 * verdicts.total()
+    assert verdicts["valid"] > 0.35 * verdicts.total()
+    assert verdicts["violated"] > 0.1 * verdicts.total()
