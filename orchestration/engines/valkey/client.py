@@ -26,14 +26,16 @@ _SYMPTOMS: Final = {
 }
 
 
-class _Connection(redis.Connection):
-    """Takes a TLS context, because redis-py shares one only while a connection is open."""
+class _TlsConnection(redis.SSLConnection):
+    """Takes a TLS context, because redis-py shares one only while a connection is open.
 
-    tls: ssl.SSLContext | None = None
+    The method is private. If it is renamed, the base class still uses TLS, with its own context.
+    """
 
-    def _connect(self) -> socket.socket:
-        plain: socket.socket = super()._connect()  # type: ignore[no-untyped-call]
-        return self.tls.wrap_socket(plain, server_hostname=self.host) if self.tls else plain
+    tls: ssl.SSLContext
+
+    def _wrap_socket_with_ssl(self, sock: socket.socket) -> ssl.SSLSocket:
+        return self.tls.wrap_socket(sock, server_hostname=self.host)
 
 
 def new_connection(
@@ -46,8 +48,11 @@ def new_connection(
     tls: ssl.SSLContext | None = None,
 ) -> Any:
     """Return a connection of redis-py, which logs in when it is first used."""
-    connection = _Connection(  # type: ignore[no-untyped-call]
-        *server,
+    host, port = server
+    connection_class: Any = _TlsConnection if tls else redis.Connection
+    connection = connection_class(
+        host=host,
+        port=port,
         username=user if user and secret else None,
         password=secret or None,
         db=database,

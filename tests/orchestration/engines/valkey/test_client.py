@@ -1,10 +1,12 @@
 """The control client's errors, against a server that sends fixed replies."""
 
+import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
+import redis
 
 from orchestration.engines.valkey import client
 from orchestration.errors import ClusterError, RefusedError
@@ -12,7 +14,7 @@ from orchestration.errors import ClusterError, RefusedError
 SECRET = "hunter2"
 
 
-def failure_with(reply, secret=""):
+def failure_with(reply, secret="", scheme="redis"):
     """Return the error of a PING, and all that the server received. None is no reply."""
 
     def serve():
@@ -30,7 +32,7 @@ def failure_with(reply, secret=""):
         listener.settimeout(30)
         served = pool.submit(serve)
         with pytest.raises(ClusterError) as failure:
-            client.ask(f"redis://127.0.0.1:{listener.getsockname()[1]}", "PING", secret=secret)
+            client.ask(f"{scheme}://127.0.0.1:{listener.getsockname()[1]}", "PING", secret=secret)
         received = served.result()
         listener.setblocking(False)  # noqa: FBT003 - a positional-only parameter
         with pytest.raises(BlockingIOError):  # a retry would have connected again
@@ -68,3 +70,16 @@ def test_password_that_the_server_quotes_is_not_shown():
     assert "unknown command 'AUTH'" in str(error)
     assert SECRET not in str(error)
     assert error.__cause__ is None
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_login_is_never_sent_without_the_tls_that_was_asked_for(is_renamed, monkeypatch):
+    """If redis-py renames a private method, it no longer calls our version of it."""
+    if is_renamed:
+        for value in vars(client).values():
+            if isinstance(value, type) and issubclass(value, redis.Connection):
+                for name in [name for name in vars(value) if re.match(r"_(?!_|abc)", name)]:
+                    monkeypatch.delattr(value, name)
+    _, received = failure_with(b"", SECRET, scheme="rediss")
+    assert received.startswith(b"\x16\x03")  # a TLS handshake
+    assert SECRET.encode() not in received
