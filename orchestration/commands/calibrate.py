@@ -40,7 +40,7 @@ from orchestration.runner.pilot import forecast, planned_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, read_run
-from orchestration.system.files import replace_file
+from orchestration.system.files import check_replaceable, replace_file
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 from orchestration.text import ABSENT, count, exact, fixed
@@ -115,6 +115,8 @@ def dry_run(calibration: Calibration, *, is_json: bool) -> int:
 
 def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int:
     """Run the sweeps, store the noise floor of the completed ones, and print it."""
+    path = calibration.out / FILE_NAME
+    check_replaceable([path])
     if not is_quiet:
         sweep_s = expected_duration_s(resolve(calibration.sweeps()[0], fresh_seed=0))
         subject = f"the noise floor in {count(calibration.runs, 'sweep')}"
@@ -143,7 +145,6 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
                     "sweeps, and a k with valid results in all of them."
                 )
                 return code or ExitCode.UNKNOWN
-            path = calibration.out / FILE_NAME
             replace_file(path, _to_json(floor))
             if is_json:
                 print_json(_to_json(floor).decode())

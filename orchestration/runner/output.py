@@ -6,14 +6,14 @@ import json
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from orchestration.errors import ExitCode, UsageError
+from orchestration.errors import ExitCode
 from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import OUT_REMEDY, to_json
 from orchestration.runs.latest import publish
 from orchestration.shell import quote
-from orchestration.system.files import may_replace, replace_file, suggesting
+from orchestration.system.files import check_replaceable, replace_file, suggesting
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 
 if TYPE_CHECKING:
@@ -83,18 +83,17 @@ def report_page(
     folder: Path, name: str, results: object, document: Document, output: OutputOptions
 ) -> None:
     """Write and print a page about several runs, with its results as the JSON file ``name``."""
-    files = {name: to_json(results)} | pages(document)
-    is_own = (folder / name).exists() or ((folder / PAGE).exists() and may_replace(folder / PAGE))
-    if not is_own and any((folder / file).exists() for file in (*files, MEMO)):
-        raise UsageError(
-            f"The report would replace files in {folder} that Quorumeter did not create. Move "
-            "them, or choose another folder with --out."
-        )
-    for file, content in files.items():
-        with suggesting(OUT_REMEDY):
-            replace_file(folder / file, content)
+    write_report(folder, {name: to_json(results)} | pages(document))
     write_index(folder.parent)
     print_results(results, document, folder / PAGE, output)
+
+
+@suggesting(OUT_REMEDY)
+def write_report(folder: Path, files: Mapping[str, bytes]) -> None:
+    """Write files by name into a folder that may also have those of the user."""
+    check_replaceable(folder / name for name in files)
+    for name, content in files.items():
+        replace_file(folder / name, content)
 
 
 def print_results(results: object, document: Document, page: Path, output: OutputOptions) -> None:

@@ -1,14 +1,16 @@
 """Replaces files atomically, and recognizes those that quorumeter wrote."""
 
 import os
+import re
 import secrets
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+from orchestration.errors import UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_bytes
 
 OPEN_LIMIT_S = 2.0
@@ -60,10 +62,37 @@ def put_in_place(source: Path, path: Path) -> None:
 
 
 MADE_BY = "quorumeter"
+# By suffix, what released versions have written too. A user's own file may well mention the tool.
+_SIGNATURES = {
+    ".html": rb"<title>Quorumeter: ",
+    ".json": rb'\A\{\r?\n  "schema": \d+,|"made_by": "quorumeter"',
+    ".png": rb"Software\0quorumeter",
+}
 
 
 def may_replace(path: Path) -> bool:
-    """Whether nothing exists at the path, or the file there contains `MADE_BY`."""
-    if not path.exists():
-        return not path.is_symlink()
-    return MADE_BY.encode() in read_bytes(path, RUN_DOCUMENT)
+    """Whether nothing exists at the path, or the file there has the signature of its format."""
+    return not os.path.lexists(path) or _has_signature(path)
+
+
+def check_replaceable(paths: Iterable[Path]) -> None:
+    """Raise `UsageError` if writing these files would replace one that is not ours.
+
+    Markdown, SVG and the first version's PNG have no signature, so they count as ours if one of
+    the other files is.
+    """
+    existing = sorted(filter(os.path.lexists, paths))
+    foreign = [path for path in existing if not _has_signature(path)]
+    if foreign != existing:
+        foreign = [path for path in foreign if path.suffix in {".html", ".json"}]
+    if foreign:
+        raise UsageError(
+            f"Quorumeter did not create {foreign[0]}, and does not replace it. Move it, or choose "
+            "another folder with --out."
+        )
+
+
+def _has_signature(path: Path) -> bool:
+    if path.suffix not in _SIGNATURES or not path.is_file():
+        return False
+    return bool(re.search(_SIGNATURES[path.suffix], read_bytes(path, RUN_DOCUMENT)))

@@ -23,10 +23,10 @@ from orchestration.config.request import DEFAULT_OUT
 from orchestration.errors import ExitCode, UsageError
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
+from orchestration.runner.output import write_report
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.folder import DRILL, OUT_REMEDY, REHEARSAL, run_type_name, to_json
+from orchestration.runs.folder import DRILL, REHEARSAL, run_type_name, to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
-from orchestration.system.files import replace_file, suggesting
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 from orchestration.text import count
 
@@ -160,10 +160,8 @@ def comparison_json(comparison: Comparison) -> bytes:
     return to_json(content)
 
 
-@suggesting(OUT_REMEDY)
 def write_comparison(page: Document, json_content: bytes, folder: Path) -> None:
     files = pages(page) | {f"{NAME}.json": json_content}
     # The folder may be that of a run, whose own pages have to stay.
     del files["summary.md"]
-    for name, content in files.items():
-        replace_file(folder / name.replace("report", NAME), content)
+    write_report(folder, {name.replace("report", NAME): content for name, content in files.items()})
