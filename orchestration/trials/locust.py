@@ -336,14 +336,22 @@ def logged_cause(log_path: Path) -> str:
     The whole log is read, because each user may log a traceback after the cause. If no load process
     gave a reason, the best hint is the last message, such as the end of a traceback.
     """
+    refusal, last_message = _read_cause(log_path)
+    if refusal:
+        return f": {refusal}"
+    return f" after this message: {last_message}" if last_message else ""
+
+
+def _read_cause(log_path: Path) -> tuple[str, str]:
+    """Return the first reason that a load process gave, or else the last message."""
     last_message = ""
     with suppress(OSError), log_path.open(encoding="utf-8", errors="replace") as log:
         for line in iter(partial(log.readline, LOG_LINE_CHARACTERS), ""):
             if refusal := _REFUSAL.search(line):
-                return f": {mask_urls(refusal[1])}"
+                return mask_urls(refusal[1]), ""
             if line.strip() and not _ROUTINE.search(line):
                 last_message = line.strip().removesuffix(".")
-    return f" after this message: {mask_urls(last_message)}" if last_message else ""
+    return "", mask_urls(last_message)
 
 
 def _has_exited(locust: Process) -> bool:
@@ -371,6 +379,10 @@ def _why_stuck(locust_run: LocustRun, running: LocustProcesses, deadline_s: floa
     exited = running.exited_children()
     if len(exited) <= len(list(locust_run.folder.glob(RESULT_PATTERN))):
         return ""
+    # When a test is aborted, the load processes exit before their master does.
+    refusal, _ = _read_cause(locust_run.folder / LOG_FILE_NAME)
+    if refusal:
+        return f"Locust stopped: {refusal}"
     return (
         "Locust lost a load process, which left no result and may have run out of memory "
         f"(exited processes: {', '.join(map(str, exited))})"

@@ -246,10 +246,27 @@ def test_request_counts_if_it_starts_in_the_window(write, run, application):
         ("@task\n  def leave(self): raise StopUser", "All users of shop.py stopped"),
     ],
 )
-def test_trial_without_its_load_fails_with_the_cause(write, run, method, message):
+@pytest.mark.parametrize("processes", [1, 2])
+def test_trial_without_its_load_fails_with_the_cause(write, run, method, message, processes):
+    path = write(f"class Broken(User):\n  {method}\n  wait_time = constant(0.1)")
     with pytest.raises(LoadgenError, match=message) as failure:
-        run(write(f"class Broken(User):\n  {method}\n  wait_time = constant(0.1)"), duration_s=0.5)
+        run(path, duration_s=0.5, users=processes, processes=processes)
     assert "shop.py" in failure.value.reason
+
+
+def test_process_whose_only_user_always_fails_is_part_of_the_result(write, run):
+    path = write("""
+        class Buyer(HttpUser):
+            wait_time = constant(0.02)
+            tasks = [lambda self: self.client.get("/")]
+
+        class Admin(HttpUser):
+            wait_time = constant(0.1)
+            tasks = [lambda self: self.client.get("/broken")]
+    """)
+    operations = run(path, users=2, processes=2).operations
+    assert operations["GET /"].ok
+    assert operations["GET /broken"].errors
 
 
 def test_failed_login_of_many_users_is_the_cause(write, run):

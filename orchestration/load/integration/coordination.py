@@ -60,7 +60,8 @@ class Coordinator:
         self._files = ResultFiles(None)
         self._finished: set[int] = set()
         self._has_all = Event()
-        self._is_stopping = False
+        self._is_stopping = self._has_succeeded = False
+        self._last_failure = ""
         self.exit_code = 0
         if self.is_worker:
             self._runner.register_message(_STOP_MESSAGE, lambda **_: end_run())
@@ -88,7 +89,8 @@ class Coordinator:
         self._files = ResultFiles(Path(folder) if folder else None)
         self._finished.clear()
         self._has_all.clear()
-        self._is_stopping = False
+        self._is_stopping = self._has_succeeded = False
+        self._last_failure = ""
 
     def assign_shares(self) -> None:
         """Numbers the load processes; Locust's own indexes have gaps if a worker has left."""
@@ -106,10 +108,24 @@ class Coordinator:
     def send_second(self, share: Share, row: TimelineRow) -> None:
         self._runner.send_message(_SECOND_MESSAGE, {"process": share.index, "row": list(row)})
 
-    def send_result(self, share: Share, result: TrialResult | None) -> None:
-        """The result of the last load process ends the test."""
+    def send_result(
+        self,
+        share: Share,
+        result: TrialResult | None,
+        *,
+        has_succeeded: bool = True,
+        last_failure: str = "",
+    ) -> None:
+        """The result of the last load process ends the test.
+
+        The test fails if there was a failure, and no request of any process has succeeded.
+        """
         self._check_exceptions()
-        data: dict[str, Any] = {"process": share.index}
+        data: dict[str, Any] = {
+            "process": share.index,
+            "has_succeeded": has_succeeded,
+            "last_failure": last_failure,
+        }
         if result is not None:
             data["result"] = result.to_json()
             if self.is_worker:
@@ -161,9 +177,16 @@ class Coordinator:
                 result["window_start_ns"] = now_ns() - data["window_age_ns"]
             self._files.add_result(data["process"], result)
         self._finished.add(data["process"])
+        self._has_succeeded |= data["has_succeeded"]
+        self._last_failure = data["last_failure"] or self._last_failure
         if len(self._finished) >= len(getattr(self._options, "load_shares", ())):
             self._has_all.set()
-            if not self._is_stopping:
+            if self._is_stopping:
+                return
+            if self._last_failure and not self._has_succeeded:
+                problem = f"No request succeeded. The last failure was: {self._last_failure}"
+                self.abort(problem, FAILED_EXIT_CODE)
+            else:
                 gevent.spawn(self._end)
 
     def _on_refused(self, msg: Any, **_: object) -> None:

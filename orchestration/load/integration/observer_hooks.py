@@ -212,15 +212,16 @@ class ObserverHooks:
             return
         if self._observer.problem:
             self._abort(self._observer.problem)
-        elif not self._has_succeeded and self._last_failure:
-            self._abort(f"No request succeeded. The last failure was: {self._last_failure}")
         elif not self._observer.is_complete:
             missing, needed = self._observer.users_missing, self._observer.users_needed
             stopped = "All" if missing == needed else f"{missing} of {needed}"
-            self._abort(
+            problem = (
                 f"{stopped} users of {self._path.name} stopped before the end of the measurement. "
                 "Only users with a fixed_count may stop, and only during --warmup."
             )
+            if self._last_failure:
+                problem += f" The last failure was: {self._last_failure}"
+            self._abort(problem)
         else:
             self._end_run()
 
@@ -241,7 +242,12 @@ class ObserverHooks:
     def _end_run(self) -> None:
         observer = self._take_observer()
         if observer is not None:
-            self._coordinator.send_result(observer.share, observer.close())
+            self._coordinator.send_result(
+                observer.share,
+                observer.close(),
+                has_succeeded=self._has_succeeded,
+                last_failure=self._last_failure,
+            )
 
     def _on_test_stopping(self, **_: object) -> None:
         self._coordinator.collect()
