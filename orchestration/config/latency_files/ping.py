@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import Final
 
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
@@ -27,6 +26,7 @@ _HOST: Final = re.compile(
     r"|(?<![\w:])(?=[\da-f:]*::|(?:[\da-f]+:){7})[\da-f:]*[\da-f]"
 )
 _SEQUENCE: Final = re.compile(r"(?:seq[= ]|icmp_req=|: \[)(\d+)")
+_NO_REPLY: Final = re.compile(r"timed out|timeout period|unreachable", re.IGNORECASE)
 # Packets sent and received, in the summaries of Unix ping, of fping, and of Windows.
 _COUNTS: Final = re.compile(
     r"^(\d+) [^\d,]+, (\d+) [^\d,]+,.*%"
@@ -44,7 +44,7 @@ def read_ping_output(lines: Sequence[str]) -> Samples | None:
     log = _Log()
     for line in lines:
         log.add(line.strip())
-    if not log.samples.times_ms and not log.sent:
+    if not log.sent:
         log.add_fping_lists(lines)
     if not log.samples.times_ms and not log.sent:
         return None
@@ -58,7 +58,8 @@ class _Log:
         self.samples = Samples("ping output")
         self.sent = self.received = 0
         self._extremes_ms: list[float] = []
-        self._sequence_numbers: list[int] = []
+        self._answered: set[int] = set()
+        self._mentioned: set[int] = set()  # sequence numbers in lines without a time
         self._duplicates = self._warm_ups = self._warm_ups_left = 0
         self._since_reply: list[str] = []
         self._between_replies: list[str] = []
@@ -94,10 +95,12 @@ class _Log:
             host = address[0]
         self.samples.hosts.append(host)
         if sequence := _SEQUENCE.search(line):
-            self._sequence_numbers.append(int(sequence[1]))
+            self._answered.add(int(sequence[1]))
 
     def _add_other(self, line: str) -> None:
         self._since_reply.append(line)
+        if sequence := _SEQUENCE.search(line):
+            self._mentioned.add(int(sequence[1]))
         if warm_up := _PSPING_WARM_UP.search(line):
             self._warm_ups_left = int(warm_up[1])
         if counts := _COUNTS.search(line):
@@ -108,11 +111,14 @@ class _Log:
             self._extremes_ms += map(_number, extremes.groups())
 
     def add_fping_lists(self, lines: Sequence[str]) -> None:
+        """The lists are the summary of fping -C. With -q, only they have the times."""
+        is_quiet = not self.samples.times_ms
         for listed in filter(None, (_FPING_LIST.fullmatch(line.strip()) for line in lines)):
             words = listed[2].split()
             self.samples.source = "fping output"
-            self.samples.times_ms += [_number(word) for word in words if word != "-"]
-            self.samples.hosts += [listed[1] for word in words if word != "-"]
+            if is_quiet:
+                self.samples.times_ms += [_number(word) for word in words if word != "-"]
+                self.samples.hosts += [listed[1] for word in words if word != "-"]
             self.sent += len(words)
             self.received += len(words) - words.count("-")
 
@@ -136,20 +142,22 @@ class _Log:
 
     def _loss_warning(self) -> str:
         sent, lost = self.sent, self.sent - self.received
-        if not sent and self._sequence_numbers:
-            ordered = sorted(set(self._sequence_numbers))
-            lost = sum(later - earlier - 1 for earlier, later in pairwise(ordered))
-            sent = len(ordered) + lost
+        if not sent and self._answered:
+            numbers = self._answered | self._mentioned
+            sent = max(numbers) - min(numbers) + 1
+            lost = sent - len(self._answered)
         if lost > 0:
             return (
                 f"{lost:,} of {count(sent, 'packet')} ({100 * lost / sent:.3g}%) got no reply. "
                 "Packet loss is not modeled. A real write waits for a retransmission, so tail "
                 "latency will be higher than these times suggest."
             )
-        if not sent and self._between_replies:
+        # After the last reply, most lines are not about packets.
+        skipped = [*self._between_replies, *filter(_NO_REPLY.search, self._since_reply)]
+        if not sent and skipped:
             return (
-                f"Skipped {count(len(self._between_replies), 'line')} without a time, such as "
-                f"{quoted(self._between_replies[0])}. If packets were lost, tail latency will be "
+                f"Skipped {count(len(skipped), 'line')} without a time, such as "
+                f"{quoted(skipped[0])}. If packets were lost, tail latency will be "
                 "higher than these times suggest."
             )
         return ""

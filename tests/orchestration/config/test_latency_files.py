@@ -15,6 +15,7 @@ TIMES = [0.8, 0.71, 0.9, 1.25, 0.8, 0.84, 12.3, 0.77, 0.95, 1.02, 0.8, 0.88]
 WHOLE = [31, 32, 33, 31, 31, 40, 32, 33, 31, 32, 31, 31]
 LINUX = "64 bytes from 10.0.0.2: icmp_seq={n} ttl=64 time={ms} ms"
 WINDOWS = "Reply from 10.0.0.2: bytes=32 time={ms}ms TTL=64"
+FPING = "db2 : [{n}], 64 bytes, {ms} ms (0.9 avg, 0% loss)"
 BELOW_1_MS = "Reply from 10.0.0.2: bytes=32 time<1ms TTL=64"
 
 
@@ -191,6 +192,30 @@ WARNINGS = {
 def test_times_that_may_mislead_come_with_a_warning(words, tmp_path):
     (warning,) = read_round_trips(saved(tmp_path, WARNINGS[words])).warnings
     assert words in warning
+
+
+@pytest.mark.parametrize(
+    ("reply", "end", "words"),
+    [
+        (FPING, "db2 : " + " ".join(lines("{ms}")) + " -", "1 of 13 packets"),
+        (FPING, "db2 : [13], timed out (0.9 avg, 7% loss)", "1 of 13 packets"),
+        (LINUX, "no answer yet for icmp_seq=13", "1 of 13 packets"),
+        (LINUX, "From 10.0.0.1 icmp_seq=13 Destination Host Unreachable", "1 of 13 packets"),
+        (LINUX, "Request timeout for icmp_seq 13", "1 of 13 packets"),
+        (WINDOWS, "Request timed out.", "If packets were lost"),
+        (WINDOWS, "Reply from 10.0.0.1: Destination host unreachable.", "If packets were lost"),
+        (
+            "Connecting to 10.0.0.2:5432: from 10.0.0.1:50{n}: {ms}ms",
+            "This operation returned because the timeout period expired.",
+            "If packets were lost",
+        ),
+    ],
+)
+def test_loss_after_the_last_reply_is_reported(reply, end, words, tmp_path):
+    samples = read_round_trips(saved(tmp_path, [*lines(reply), end]))
+    (warning,) = samples.warnings
+    assert words in warning
+    assert samples.times_ms == TIMES
 
 
 @pytest.mark.parametrize(
