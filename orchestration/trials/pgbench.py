@@ -78,6 +78,9 @@ _ABORTED_COMMAND = re.compile(
 )
 # A line of the per-command report: a latency, counts that depend on the version, and the command.
 _REPORTED_COMMAND = re.compile(r"^ +\d+\.\d{3} +(?:\d+ +)*(\S.*?)\s*$", re.MULTILINE)
+# What can precede a command: a meta-command with its continuation lines, a semicolon or nothing,
+# and then spaces and comments. The lookahead lets matches overlap.
+_BEFORE_COMMAND = re.compile(r"(?=((?:\\(?:.*\\\r?\n)*.*|;|\A)(?:\s|--.*)*))")
 
 
 class Script(NamedTuple):
@@ -367,18 +370,18 @@ def _place_of_error(pgbench: Pgbench, scripts: Sequence[Script], output: str, ur
     if aborted is None:
         return ""
     script = scripts[int(aborted["script"] or aborted["meta_script"])]
-    lines: list[int] = []
+    command = int(aborted["command"] or aborted["meta_command"])
     if not script.is_built_in:
         with suppress(OSError, ClusterError):
-            lines = _command_lines(pgbench, Path(script.source), url)
-    command = int(aborted["command"] or aborted["meta_command"])
-    return f"{script.source}:{lines[command]}" if command < len(lines) else script.source
+            if line := _line_of(pgbench, Path(script.source), command, url):
+                return f"{script.source}:{line}"
+    return script.source
 
 
-def _command_lines(pgbench: Pgbench, script: Path, url: str) -> list[int]:
-    """The line on which each command of a script begins; pgbench's errors only number commands.
+def _line_of(pgbench: Pgbench, script: Path, command: int, url: str) -> int | None:
+    """The line on which a command begins, if that is certain. Errors only number the commands.
 
-    Its per-command report quotes their first lines, even inside a branch that is not executed.
+    The per-command report quotes their first lines, even inside a branch that is not executed.
     """
     source = to_utf8(read_bytes(script, PGBENCH_SCRIPT))
     with tempfile.TemporaryDirectory(prefix="quorumeter-pgbench-") as folder:
@@ -387,16 +390,24 @@ def _command_lines(pgbench: Pgbench, script: Path, url: str) -> list[int]:
         options = pgbench.load_options([Script(str(disabled), 1)])
         _, report = pgbench.run(*options, "--transactions=1", "-r", url)
     text = source.decode(errors="replace")
-    position = 0
-    lines = []
-    for beginning in _REPORTED_COMMAND.findall(report)[1:-1]:
-        pattern = re.compile(rf"(?:^|(?<=;))[ \t]*{re.escape(beginning)}", re.MULTILINE)
-        match = pattern.search(text, position)
-        if match is None:
-            break
-        position = match.end()
-        lines.append(text.count("\n", 0, match.start()) + 1)
-    return lines
+    # The report omits the backslash of \; in a compound command.
+    beginnings = [quoted.partition(";")[0] for quoted in _REPORTED_COMMAND.findall(report)[1:-1]]
+    starts = {match.end(1) for match in _BEFORE_COMMAND.finditer(text)}
+    starts |= {match.start() for match in re.finditer(r"\\", text)}  # it also ends a statement
+    # The same text may also be in a string or a comment. Searches from both ends then disagree.
+    earliest = _find_last(text, beginnings[: command + 1], sorted(starts))
+    latest = _find_last(text, beginnings[command:][::-1], sorted(starts, reverse=True))
+    if earliest is None or earliest != latest:
+        return None
+    return text.count("\n", 0, earliest) + 1
+
+
+def _find_last(text: str, beginnings: Sequence[str], starts: Sequence[int]) -> int | None:
+    """Match each beginning at the next start that has it, and return the start of the last."""
+    remaining, position = iter(starts), None
+    for beginning in beginnings:
+        position = next((at for at in remaining if text.startswith(beginning, at)), None)
+    return position
 
 
 # --------------------------------------------------------------------------------------------------

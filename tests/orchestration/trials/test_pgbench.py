@@ -165,6 +165,25 @@ def test_aborted_client_ends_the_trial_with_the_message_and_line(run_trial, scri
     )
 
 
+@pytest.mark.parametrize(
+    ("before", "line"),
+    [
+        ("WITH x AS (\n  SELECT\n    1\n) TABLE x;\n\n", ":6"),
+        ("SELECT\n1 UNION\nSELECT\n2; -- both\n-- next\n", ":6"),
+        ("SELECT\n1 AS a \\gset\n\\set b 1 + \\\n  2\n", ":5"),
+        ("VALUES (1) \\; VALUES (2);\nVALUES (3)\n\\set a 1\n", ":4"),
+        ("/* a\n b */ VALUES (1); VALUES (2) -- c\r\n;\r\n", ":4"),
+        ("-- first\n", ":2"),
+        ("VALUES (';\nSELECT\n');\n", ""),
+    ],
+    ids=["subquery", "union", "meta-commands", "compound", "block", "comment", "ambiguous"],
+)
+def test_error_has_its_own_line_or_none(cluster, script, before, line):
+    path = script(f"{before}SELECT\n  nope;\nSELECT\n  1;\n")
+    with pytest.raises(UsageError, match=re.escape(f"{path}{line}: ")):
+        pgbench.rehearse(scenario_of(path), cluster, SECRET)
+
+
 def test_trials_with_one_seed_insert_different_keys(cluster, run_trial, script):
     cluster.run_script(script("CREATE TABLE tickets (id bigint PRIMARY KEY);"))
     path = script(f"\\set id random(1, {2**60})\nINSERT INTO tickets VALUES (:id);")
