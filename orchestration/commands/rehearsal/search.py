@@ -2,7 +2,8 @@
 
 A value is recognized by its *core*: its longest run of letters and digits, without regard to case
 and hyphens. That survives a ``uuid`` column, JSON and the quoting of a dump. A binary column is
-dumped in hexadecimal, so that form of the value is searched too.
+dumped in hexadecimal, so that form of the value is searched too, and so is a UUID in the order of
+MySQL's ``UUID_TO_BIN(value, 1)``.
 
 A dump can have gigabytes, so NumPy reads it as words of 8 bytes. A text of `MIN_CORE` bytes covers
 a whole word within its first 15, and Python looks only at the words that occur there in some value.
@@ -23,6 +24,7 @@ MIN_CORE: Final = 16
 _WORD_BYTES: Final = 8
 _HASH_BITS: Final = 22
 _HASH_FACTOR: Final = np.uint64(0x9E3779B97F4A7C15)
+_UUID: Final = re.compile(rb"([0-9a-f]{8})([0-9a-f]{4})([0-9a-f]{4})([0-9a-f]{16})")
 # A row that is not a statement has tabs between its cells.
 _INSERTED_ROW: Final = re.compile(rb"(?:insert into .+? values )?\((.*)\);")
 _INSERTED_CELL: Final = re.compile(rb"'(?:[^'\\]+|\\.)*+'|[^,]+")
@@ -85,8 +87,13 @@ def _plain(text: bytes) -> bytes:
 
 
 @lru_cache(maxsize=1024)
-def _forms(value: str) -> tuple[bytes, bytes]:
-    return core_of(value), value.encode().hex().encode()
+def _forms(value: str) -> frozenset[bytes]:
+    core = core_of(value)
+    forms = {core, value.encode().hex().encode()}
+    if uuid := _UUID.fullmatch(core):
+        time_low, time_middle, time_high, rest = uuid.groups()
+        forms.add(time_high + time_middle + time_low + rest)
+    return frozenset(forms)
 
 
 class _Finder:

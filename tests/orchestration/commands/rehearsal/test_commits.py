@@ -10,7 +10,7 @@ import pytest
 
 from orchestration.commands.rehearsal.address import StableAddress
 from orchestration.commands.rehearsal.commits import Commits
-from orchestration.commands.rehearsal.search import occurrences
+from orchestration.commands.rehearsal.search import occurrences, search
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.rehearsal import ENGINES
 from orchestration.engines.interface.context import ClusterContext
@@ -78,9 +78,26 @@ def test_only_the_commit_of_a_value_is_found(engine, require_server, tmp_path):
             assert [*finds(script, value)] == [0] * (len(script) - 1) + [1], script
             assert [*finds([LOOK, INSERT, LOOK, INSERT], value)] == [0, 1, 1, 2]
         assert not any(finds(["BEGIN", INSERT, "SELECT 1 / 0", "ROLLBACK", LOOK], uuid4().hex))
+        if engine == "mysql":
+            cursor.execute("CREATE TABLE ids (id binary(16))")
+            value = str(uuid4())
+            assert [*finds(["INSERT INTO ids VALUES (UUID_TO_BIN(%s, 1))"], value)] == [1]
+            assert [*search([value], cluster.dump()).rows.values()] == [{value: 1}]
 
 
 def test_value_is_found_as_text_and_in_binary():
     value, other = "0123456789abcdef" * 2, "f" * 32
     for form in (value.encode(), str(UUID(value)).upper().encode(), UUID(value).bytes):
         assert occurrences(b"\x07" + form + b"\0", [value, other]).keys() == {value}
+
+
+@pytest.mark.parametrize(
+    ("value", "stored"),
+    [
+        ("01234567-89ab-cdef-0011-223344556677", "CDEF89AB012345670011223344556677"),
+        ("00000000-0000-0000-0011-223344556677", "00000000000000000011223344556677"),
+    ],
+)
+def test_uuid_with_swapped_time_fields_is_found_once(value, stored):
+    assert occurrences(bytes.fromhex(stored), [value]) == {value: 1}
+    assert search([value], [("ids", f"(0x{stored});".encode())]).rows == {"ids": {value: 1}}
