@@ -102,7 +102,8 @@ class Original(NamedTuple):
             if self.has_plain_keys:
                 pattern = f'"{PLAIN_KEY.pattern}":"{_TEST_VALUE.pattern}"'
             lines.append(
-                f"{_curl()} {node}/dump | grep -oE {quote(pattern)} | cut -d '\"' -f 2 | "
+                f"dump=$({_curl()} -fS {node}/dump) && "  # a pipeline would hide its failure
+                f'printf %s "$dump" | grep -oE {quote(pattern)} | cut -d \'"\' -f 2 | '
                 f"xargs -I KEY curl -s -X DELETE {node}/kv/KEY"
             )
         lines.append(f"curl -s -X DELETE {node}/kv/{QUESTION_KEY} {node}/kv/{RECORD_KEY}")
@@ -113,7 +114,8 @@ class Original(NamedTuple):
 
 def _curl() -> str:
     if os.environ.get(TOKEN_VARIABLE):  # as an argument, other users could read it
-        return f'echo "Authorization: Bearer ${TOKEN_VARIABLE}" | curl -s -H @-'
+        require = f': "${{{TOKEN_VARIABLE}:?}}"'  # curl exits with 0 after a refusal
+        return f'{require} && echo "Authorization: Bearer ${TOKEN_VARIABLE}" | curl -s -H @-'
     return "curl -s"
 
 

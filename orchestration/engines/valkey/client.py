@@ -12,6 +12,7 @@ from redis.retry import Retry
 
 from orchestration.engines.interface.probe import Symptom
 from orchestration.engines.valkey.address import Address, tls_of
+from orchestration.engines.valkey.privileges import grant_for_sweeps
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.passwords import mask
 
@@ -78,7 +79,8 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
         RefusedError: The server replies with an error.
         ClusterError: The server does not reply.
     """
-    (server,), _, user, database, _ = Address.parse(url)
+    address = Address.parse(url)
+    (server,), _, user, database, _ = address
     connection = new_connection(
         server, ANSWER_TIMEOUT_S, user, secret, database=database, tls=tls_of(url)
     )
@@ -89,6 +91,8 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
             replies.append(connection.read_response())
     except redis.RedisError as error:
         reason = describe_error(error, secret)
+        if error.status_code == "NOPERM":
+            reason += f". {grant_for_sweeps(address)}"
         # redis-py counts some replies as connection errors, such as WRONGPASS and LOADING.
         if error.status_code or isinstance(error, redis.ResponseError | redis.InvalidResponse):
             raise RefusedError(f"{commands[len(replies)][0]} failed on {url}: {reason}") from None

@@ -72,6 +72,8 @@ SETTINGS = {
 SNAPSHOT = "quorumeter-{}.rdb"
 # The field of INFO that a promotion compares, if it is not the number of bytes received.
 OFFSETS = {"most-applied": "slave_repl_offset"}
+# For a POSIX shell. As an argument of the client, other users could read the password.
+EXPORT_LOGIN = 'export REDISCLI_AUTH="${QUORUMETER_PASSWORD:-${REDISCLI_AUTH:?}}"'
 CLIENT_FLAGS = {
     "ssl_ca_certs": "--cacert",
     "ssl_ca_path": "--cacertdir",
@@ -294,7 +296,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         values = {"-h": host, "-p": str(port), "-n": database, "--user": user} | {
             flag: parameters.get(name, "") for name, flag in CLIENT_FLAGS.items()
         }
-        command = [f"{self.engine.name}-cli"]
+        command = [f"{self.engine.name}-cli", "-e"]  # otherwise, it exits with 0 after an error
         for flag, value in values.items():
             if value:
                 command += [flag, value]
@@ -303,7 +305,12 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         if parameters.get("ssl_cert_reqs", "").lower() == "none":
             command.append("--insecure")
         client = shell.join(command)
-        return f"{client} --scan --pattern '{PREFIX}*' | xargs {client} DEL"
+        # A pipeline would hide a failed scan. The prefix is an argument, since DEL requires one.
+        steps = (
+            f"keys=$({client} --scan --pattern '{PREFIX}*') && "
+            f'echo "$keys" | xargs {client} DEL {PREFIX}'
+        )
+        return f"({EXPORT_LOGIN}; {steps})" if self.secret else steps
 
     def quorum(self) -> Quorum:
         """The number of connected replicas; k is 0, since clients send it."""

@@ -31,6 +31,7 @@ from orchestration.engines.valkey.client import (
     parse_info,
     symptom_of,
 )
+from orchestration.engines.valkey.privileges import grant_for_drills
 from orchestration.engines.valkey.revealed import reveal
 from orchestration.engines.valkey.sentinel import ask_sentinel
 from orchestration.errors import ClusterError
@@ -185,6 +186,8 @@ class ValkeySession:
             detail = describe_error(error, self._connection.password or "")
             if error.status_code in _OF_CLUSTER_MODE:
                 detail = f"the server {_UNSUPPORTED_MODES['cluster']} ({detail})"
+            if error.status_code == "NOPERM":
+                detail += f". {grant_for_drills(self._address)}"
             # With TLS 1.3, a server that requires a certificate may just close the connection.
             is_closed = isinstance(error.__cause__, _CLOSED) and not self.server
             if (

@@ -46,7 +46,12 @@ def find_primary(address: SentinelAddress, secret: str, tls: ssl.SSLContext | No
         except ClusterError as error:
             problem = error
         problems[join_host(*sentinel)] = problem
-    reasons = " ".join(f"Sentinel {name}: {problem}." for name, problem in problems.items())
+    names_by_reason: dict[str, list[str]] = {}
+    for name, problem in problems.items():
+        names_by_reason.setdefault(str(problem), []).append(name)
+    reasons = " ".join(
+        f"Sentinel {', '.join(names)}: {reason}." for reason, names in names_by_reason.items()
+    )
     message = f"Cannot find the primary of the service {address.service}. {reasons}"
     if any(isinstance(problem, RefusedError) for problem in problems.values()):
         raise RefusedError(message)

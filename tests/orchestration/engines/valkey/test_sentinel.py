@@ -1,14 +1,19 @@
 """Attaching through real Sentinels, which do not start a failover unless a test asks for one."""
 
+import os
+import re
+import shlex
 import socket
 import subprocess
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from orchestration.engines.valkey.address import SENTINEL_PASSWORD_VARIABLE
 from orchestration.engines.valkey.client import ask
+from orchestration.engines.valkey.probe import ValkeyProbe
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST, free_ports
@@ -209,6 +214,70 @@ def test_user_of_the_address_logs_in_to_the_primary_with_the_documented_privileg
     cluster.start()
     cluster.stop()
     assert cluster.leader_url == deployment.url("primary").replace("://", "://app@")
+
+
+def grant_in(refusal):
+    (grant,) = re.findall(r"`(ACL SETUSER .*?)`", str(refusal.value))
+    return shlex.split(grant)
+
+
+@pytest.mark.parametrize("rules", ["~* +@all -@dangerous", "~shop:* +@all", "-@all"])
+def test_printed_grant_is_all_that_a_sweep_needs(deployment, rules):
+    for address in (deployment.address("open", "same_password"), deployment.url("primary")):
+        deployment.ask("primary", "ACL", "SETUSER", "few", "reset", "on", ">own", *rules.split())
+        url = address.replace("://", "://few@")
+        with pytest.raises(ClusterError) as refusal:
+            cluster_of(deployment.engine, url=url, secret="own").start()
+        granted = grant_in(refusal)[3].strip("()").split()
+        assert {*granted} == {f"~{PREFIX}*", *RIGHTS[deployment.engine]}
+        deployment.ask("primary", *grant_in(refusal))
+        cluster = cluster_of(deployment.engine, url=url, secret="own")
+        cluster.start()
+        cluster.stop()
+
+
+def test_printed_grant_is_all_that_a_drill_and_its_cleanup_need(deployment):
+    deployment.ask("primary", "ACL", "SETUSER", "few", "reset", "on", ">own")
+    url = deployment.url("primary").replace("://", "://few@")
+    probe = ValkeyProbe(f"{url}?replicas=1", "own", "quorumeter_drill_1")
+    with pytest.raises(ClusterError) as refusal:
+        probe.connect(for_writes=True)
+    deployment.ask("primary", *grant_in(refusal))
+    with closing(probe.connect(for_writes=True)) as session:
+        session.write(3)
+        assert session.read(0, 8) == {3}
+    assert ask(url, *probe.by_hand.split(), secret="own") == 1
+
+
+@pytest.mark.parametrize(("login", "secret"), [("", SECRET), ("app@", "pass word")])
+def test_printed_cleanup_deletes_the_keys_or_fails(deployment, require_server, login, secret):
+    rules = ["on", ">pass word", f"~{PREFIX}*", *RIGHTS[deployment.engine]]
+    deployment.ask("primary", "ACL", "SETUSER", "app", *rules)
+    url = deployment.url("primary").replace("://", f"://{login}")
+    command = cluster_of(deployment.engine, url=url, secret=secret).by_hand({})
+    path = f"{Path(require_server(deployment.engine)).parent}:{os.environ['PATH']}"
+
+    def paste(**variables):
+        variables["PATH"] = path
+        result = subprocess.run(
+            ["sh", "-c", command], env=variables, capture_output=True, text=True, check=False
+        )
+        assert secret not in command + result.stdout + result.stderr
+        return result
+
+    assert paste().returncode
+    assert "REDISCLI_AUTH" in paste().stderr
+    assert paste(REDISCLI_AUTH="wrong").returncode
+    for variable in ("REDISCLI_AUTH", "QUORUMETER_PASSWORD"):
+        deployment.ask("primary", "MSET", f"{PREFIX}a", "", f"{PREFIX}b", "", "theirs", "")
+        for _ in range(2):  # the second time, nothing is left to delete
+            assert paste(**{variable: secret}).returncode == 0
+        assert deployment.ask("primary", "KEYS", f"{PREFIX}*") == []
+        assert deployment.ask("primary", "DEL", "theirs") == 1
+    if login:
+        for rules in (["-del"], ["+del", "-scan"]):
+            deployment.ask("primary", "ACL", "SETUSER", "app", *rules)
+            assert paste(REDISCLI_AUTH=secret).returncode
 
 
 @pytest.mark.engines("valkey")
