@@ -355,7 +355,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
                 for run in runs
                 if run.manifest.status != "complete"
             ),
-            *sorted({text for run in runs for text in wording.flush_warnings(run.manifest)}),
+            *sorted({text for run in runs for text in wording.server_warnings(run)}),
         ],
     )
 

@@ -172,15 +172,19 @@ def is_attached(manifest: Manifest) -> bool:
     return manifest.cluster.place == "attached"
 
 
-def flush_warnings(manifest: Manifest) -> list[str]:
-    if not manifest.cached_flush_setting:
-        return []
-    warning = (
-        f"With `{manifest.cached_flush_setting}` on this server's system, flushed writes can stay "
-        f"in the drive's cache, so {manifest.cluster.engine} may look faster than with durable "
-        "writes."
-    )
-    return [warning]
+def server_warnings(run: Run) -> list[str]:
+    """Return the settings and known defects of the server that affect the run's latencies."""
+    manifest, warnings = run.manifest, []
+    if manifest.cached_flush_setting:
+        warnings.append(
+            f"With `{manifest.cached_flush_setting}` on this server's system, flushed writes can "
+            f"stay in the drive's cache, so {manifest.cluster.engine} may look faster than with "
+            "durable writes."
+        )
+    defect = engine_of(manifest).quorum_warning(manifest.engine_version)
+    if defect and any(row.k for row in run.rows):
+        warnings.append(defect)
+    return warnings
 
 
 def cores(manifest: Manifest) -> str:

@@ -459,7 +459,9 @@ class Measurement:
         is_changed = any(
             before.get(name) not in (None, getattr(observed, name)) for name in _SHARED_FIELDS
         )
-        if (version := before.get("engine_version")) and version != observed.engine_version:
+        # If a run did not learn the server's version, it has only the engine's name.
+        version = before.get("engine_version")
+        if version and version not in {observed.engine_version, self.scenario.engine.name}:
             raise ClusterError(
                 f"The run cannot be resumed because it began on {version}, and the cluster now "
                 f"runs {observed.engine_version}. Start a new run."

@@ -62,7 +62,7 @@ from orchestration.engines.interface.unknown import (
     known_ack,
 )
 from orchestration.findings.configurations import Configuration, valid_among
-from orchestration.findings.wording import flush_warnings, piloted_options, request_noun, workload
+from orchestration.findings.wording import piloted_options, request_noun, server_warnings, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.incidents import incidents, mix_warnings
 from orchestration.report.markup import literal
@@ -236,6 +236,7 @@ class _Advisor:
             if chaos.zones:
                 advice.zones[engine] = chaos.zones
         for run in _benchmarks(subject):
+            advice.warnings.extend(server_warnings(run))
             if zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower):
                 advice.zones[engine] = zones
             if run.manifest.custom:
@@ -249,7 +250,6 @@ class _Advisor:
         advice, engine = self._advice, self._subject.engine
         advice.settings[engine] = [*manifest.cluster.assignments]
         advice.requests[engine] = self._request
-        advice.warnings.extend(flush_warnings(manifest))
         if manifest.cluster.has_delays:
             advice.simulated.append(engine)
         if manifest.follower_names:

@@ -59,7 +59,6 @@ LIMITS = {
 
 def document(search: SearchRun, summary: SaturationSummary) -> Document:
     suggestion = suggest(search.run, summary.results)
-    flushes = map(Caution, wording.flush_warnings(search.run.manifest))
     return Document(
         name=summary.run,
         sentence=summary.headline,
@@ -72,7 +71,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
         table=_main_table(summary),
         warnings=suggestion.after(
             [
-                *flushes,
+                *map(Caution, wording.server_warnings(search.run)),
                 *mix_warnings(search.run),
                 *at_final_rates(search, summary),
                 *_warnings(summary),

@@ -176,7 +176,7 @@ def _conditions(
     manifest = run.manifest
     is_attached = wording.is_attached(run.manifest)
     yield from marks.origin_notes(each.shown_ms.get("mean") for each in configurations)
-    yield from map(Caution, wording.flush_warnings(manifest))
+    yield from map(Caution, wording.server_warnings(run))
     yield from _incidents(run, configurations)
     yield from mix_warnings(run)
     if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):

@@ -420,6 +420,11 @@ class Engine:
         del k, ack
         return ""
 
+    def quorum_warning(self, version: str) -> str:
+        """Return a warning if a defect of this `ClusterInfo.version` slows down any k above 0."""
+        del version
+        return ""
+
     def missing_client(self) -> str:
         """Return how to install the client library; "" if it is installed."""
         if not self.library or is_installed(self.library):

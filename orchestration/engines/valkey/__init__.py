@@ -25,6 +25,9 @@ from orchestration.engines.valkey.address import (
 from orchestration.errors import UsageError
 from orchestration.load.contract.valkey import TLS_PARAMETERS
 
+# Observed with strace in 9.0.3 and 9.1.0. Other versions of Valkey were not tested.
+_WITHOUT_NODELAY: Final = ("valkey 9.0.", "valkey 9.1.")
+
 
 class ValkeyEngine(Engine):
     """Also accepts TLS, and the address of Sentinels."""
@@ -83,6 +86,14 @@ class ValkeyEngine(Engine):
         if ack == "waitaof":
             return f"WAITAOF 1 {k}"
         return f"WAIT {k}" if k else "no WAIT"
+
+    def quorum_warning(self, version: str) -> str:
+        if not version.startswith(_WITHOUT_NODELAY):
+            return ""
+        return (
+            "The cost of k may include a defect of Valkey, seen in 9.0.3 and 9.1.0: replicas do "
+            "not set `TCP_NODELAY`, so `WAIT` can take until the next write."
+        )
 
     def check(self, spec: ClusterSpec) -> None:
         super().check(spec)

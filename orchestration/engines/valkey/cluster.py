@@ -4,9 +4,9 @@ Replication is asynchronous. To wait for k replicas, a client sends ``WAIT k`` a
 the load generator needs k and the servers do not. WAIT returns how many replicas have the write.
 The primary keeps the write even if too few have it.
 
-At a steady 30 or 100 writes/s, but not at 10/s, the median latency of WAIT can equal the interval
-between writes. The replica's TCP stack appears to delay an acknowledgment until the next write
-arrives, or for 40 ms. Plain sockets behave the same way (Valkey 9.1, Linux 6.18).
+A replica of Valkey 9.0.3 or 9.1.0 does not set TCP_NODELAY on its connection to the primary, so
+Nagle's algorithm can hold its acknowledgment until the next write arrives. At a steady 30 writes/s,
+but not at 10/s, the median latency of WAIT then equals the interval between writes.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from orchestration.engines.interface.engine import Engine
     from orchestration.engines.interface.revealed import Revealed
     from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.engines.interface.status import Promotion
+    from orchestration.engines.interface.status import ClusterInfo, Promotion
 
 SCAN_KEYS = 1_000
 # The last logical database that servers have by default.
@@ -339,6 +339,13 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             )
         followers = self.positions().followers
         return Quorum(0, sum(follower.position is not None for follower in followers))
+
+    def info(self) -> ClusterInfo:
+        """Either scheme can lead to either server. Valkey also reports a version of Redis."""
+        fields = self._info(self.leader_url)
+        name = "valkey" if "valkey_version" in fields else "redis"
+        number = fields.get(f"{name}_version", "")
+        return super().info()._replace(version=f"{name} {number}".strip())
 
     def revealed(self) -> Revealed:
         info = self._info(self.leader_url)

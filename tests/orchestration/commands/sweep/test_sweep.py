@@ -183,6 +183,10 @@ def test_a_run_is_not_finished_on_another_version_of_its_database(tmp_path):
     job = open_run(run.path)
     outcome = carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
     assert ("it began on old" in outcome.message, len(rows(run))) == (True, 1)
+    # The engine's name alone is an unknown version.
+    (run.path / "manifest.json").write_text(json.dumps(manifest(run) | {"engine_version": "kv"}))
+    job = open_run(run.path)
+    assert carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done).status == "complete"
 
 
 @pytest.mark.usefixtures("no_charts")

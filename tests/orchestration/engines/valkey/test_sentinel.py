@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestration.engines.base.programs import version_of
 from orchestration.engines.valkey.address import SENTINEL_PASSWORD_VARIABLE
 from orchestration.engines.valkey.client import ask
 from orchestration.engines.valkey.probe import ValkeyProbe
@@ -214,6 +215,13 @@ def test_user_of_the_address_logs_in_to_the_primary_with_the_documented_privileg
     cluster.start()
     cluster.stop()
     assert cluster.leader_url == deployment.url("primary").replace("://", "://app@")
+
+
+def test_version_is_that_of_the_server_with_any_scheme(deployment, require_server):
+    url = deployment.url("primary").replace("valkey:", "redis:")
+    number = version_of(Path(require_server(deployment.engine)))
+    cluster = cluster_of("redis", url=url, secret=SECRET)
+    assert cluster.info().version == f"{deployment.engine} {number}"
 
 
 def grant_in(refusal):
