@@ -181,7 +181,8 @@ def _document(
         for warning in sentences.warnings(summary)
     ]
     for side, summary in summaries.items():
-        if restarts := sum(outage.is_over and not outage.new_server for outage in summary.outages):
+        known = [outage for outage in summary.outages if not outage.is_failover_unknown]
+        if restarts := sum(outage.is_over and not outage.new_server for outage in known):
             warnings.append(
                 Caution(f"In {side}, {count(restarts, 'outage')} ended without a failover.")
             )

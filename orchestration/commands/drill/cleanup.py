@@ -19,7 +19,14 @@ import msgspec
 from orchestration import shell
 from orchestration.commands.drill import records, table
 from orchestration.commands.drill.outages import OutageTracker
-from orchestration.commands.drill.records import Attempt, Check, DrillPlan, DrillRun
+from orchestration.commands.drill.records import (
+    Attempt,
+    Check,
+    DrillPlan,
+    DrillRun,
+    Sighting,
+)
+from orchestration.commands.drill.roster import Roster
 from orchestration.config.target import PASSWORD_VARIABLE, mask_passwords, passwords_in_environment
 from orchestration.engines.base import journal
 from orchestration.engines.base.journal import DrillTable
@@ -87,7 +94,8 @@ def register(plan: DrillPlan, probe: Probe, folder: Path | None) -> None:
         url=plan.url,
         table=plan.table,
         place=probe.place,
-        by_hand=probe.by_hand,
+        # The probe of a later command has not logged in yet, and so knows less.
+        by_hand=earlier.by_hand if earlier and earlier.url == plan.url else probe.by_hand,
         folder=str(folder or ""),
         password_source=password_source(plan.engine) if uses_password else "",
     )
@@ -125,19 +133,21 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
     has_recovered = all(outage.is_over for outage in tracker.outages)
     leader = tracker.server if has_recovered else ""
     current = {leader, *filter(tracker.is_peer, tracker.replaced)} if leader else set()
-    with closing(_open_leader(probe, current)) as session:
+    roster = Roster(run.events(Sighting))
+    with closing(_open_leader(probe, roster, current)) as session:
+        server = roster.name_of(session.identity)
         # By the time of a later command, a former leader may have been promoted again.
-        if current and session.server in tracker.replaced.keys() - current and not is_deferred:
-            detail = f"the address leads to a server that has been replaced ({session.server})"
+        if current and server in tracker.replaced.keys() - current and not is_deferred:
+            detail = f"the address leads to a server that has been replaced ({server})"
             raise ProbeError(Symptom.ERROR, detail, is_definite=True)
-        check = _settled_check(outcomes, session)
+        check = _settled_check(outcomes, session, roster)
         run.add(msgspec.structs.replace(check, is_deferred=is_deferred))
         table.call_with_timeout(table.STATEMENT_LIMIT_S, session.drop)
         if tracker.outages and not is_deferred:
             with suppress(ProbeError):  # the setting then remains unknown
                 run.add(
                     table.call_with_timeout(
-                        OPEN_LIMIT_S, lambda: table.read_setting(session, check.at_ns)
+                        OPEN_LIMIT_S, lambda: table.read_setting(session, roster, check.at_ns)
                     )
                 )
     journal.forget_table(probe.table)
@@ -175,25 +185,26 @@ def _replay(run: DrillRun) -> tuple[table.Outcomes, OutageTracker, list[Attempt]
     return outcomes, tracker, unanswered
 
 
-def _open_leader(probe: Probe, expected: Collection[str]) -> Session:
+def _open_leader(probe: Probe, roster: Roster, expected: Collection[str]) -> Session:
     """Prefer an expected server, because in a split brain the address may lead to either."""
     deadline_s = time.monotonic() + SEARCH_LIMIT_S
     while True:
         session = table.call_with_timeout(open_limit_s(probe), lambda: table.open_leader(probe))
-        if not expected or session.server in expected or time.monotonic() > deadline_s:
+        is_expected = not expected or roster.name_of(session.identity) in expected
+        if is_expected or time.monotonic() > deadline_s:
             return session
         session.close()
         with suppress(ProbeError):
-            among_hosts = partial(table.open_among_hosts, probe, expected)
+            among_hosts = partial(table.open_among_hosts, probe, roster, expected)
             return table.call_with_timeout(open_limit_s(probe), among_hosts)
         time.sleep(table.POLL_S)
 
 
-def _settled_check(outcomes: table.Outcomes, session: Session) -> Check:
+def _settled_check(outcomes: table.Outcomes, session: Session, roster: Roster) -> Check:
     """Check until a loss is found twice, because a new leader may still be applying its log."""
     lost: records.Ranges = []
     for _ in range(MAX_CHECKS):
-        check = outcomes.check(session, is_final=True)
+        check = outcomes.check(session, roster, is_final=True)
         if check.lost in ([], lost):
             return check
         lost = check.lost

@@ -197,6 +197,7 @@ def _report_other_runs(plan: DrillPlan, probe: Probe) -> None:
         for name in sorted(_on_leader(probe, lambda session: session.drill_tables())):
             if re.fullmatch(f"{TABLE_PREFIX}[0-9a-f]{{8}}", name):
                 other = type(probe)(probe.url, probe.secret, name)
+                _on_leader(other, lambda _: None)  # a login completes `by_hand`
                 print_problem(
                     f"Another drill has created {other.place}. If that drill has ended, and you "
                     f"will not resume it, run:\n  {other.by_hand}"

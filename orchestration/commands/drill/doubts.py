@@ -4,13 +4,13 @@
 """
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import Enum, auto
 from itertools import pairwise
 from typing import Final
 
 from orchestration.commands.drill.records import NS_PER_S, DrillPlan
-from orchestration.commands.drill.summary import ApplicationResult, DrillSummary
+from orchestration.commands.drill.summary import ApplicationResult, DrillSummary, OutageResult
 
 
 class Doubt(Enum):
@@ -20,6 +20,8 @@ class Doubt(Enum):
     UNEXPECTED_FAILOVER = auto()
     NO_FAILOVER = auto()
     ROUND_WITHOUT_FAILOVER = auto()
+    UNKNOWN_FAILOVER = auto()
+    UNKNOWN_ROLE = auto()
     NOT_RECOVERED = auto()
     NOT_CONFIRMED = auto()
     NOT_OBSERVED = auto()
@@ -39,6 +41,8 @@ _CLAUSES: Final = {
     Doubt.OPEN_OUTAGE: "the last outage did not end",
     Doubt.UNEXPECTED_FAILOVER: "the primary changed despite --expect no-failover",
     Doubt.NO_FAILOVER: "the primary did not change despite --expect failover",
+    Doubt.UNKNOWN_FAILOVER: "it is unknown whether the primary changed, which --expect asks",
+    Doubt.UNKNOWN_ROLE: "it is unknown whether a listed host is a second primary",
     Doubt.NOT_RECOVERED: "the application did not recover",
     Doubt.NOT_CONFIRMED: "the application was not seen to recover",
     Doubt.NOT_OBSERVED: "no request of the application showed the outage",
@@ -53,7 +57,7 @@ _CLAUSES: Final = {
 def describe_doubt(doubt: Doubt, summary: DrillSummary) -> str:
     """Return a clause that can follow "because"."""
     if doubt is Doubt.ROUND_WITHOUT_FAILOVER:
-        number = _first_round_without_failover(summary)
+        number = _first_round_without(_may_be_failover, summary)
         return f"the primary did not change in round {number} despite --expect failover"
     return _CLAUSES[doubt]
 
@@ -66,6 +70,8 @@ def find_doubts(summary: DrillSummary, plan: DrillPlan) -> Iterator[Doubt]:
         yield from _fault_doubts(summary)
     elif not plan.is_about_reads:
         yield Doubt.NO_OUTAGE
+    if summary.suspects:
+        yield Doubt.UNKNOWN_ROLE
     if summary.is_check_misdirected:
         yield Doubt.MISDIRECTED_CHECK
     elif not summary.is_verified:
@@ -88,17 +94,32 @@ def _fault_doubts(summary: DrillSummary) -> Iterator[Doubt]:
 
 
 def _unmet_expectation(summary: DrillSummary) -> Iterator[Doubt]:
-    if summary.expect == "no-failover" and summary.failovers:
-        yield Doubt.UNEXPECTED_FAILOVER
+    if summary.expect == "no-failover":
+        if summary.failovers:
+            yield Doubt.UNEXPECTED_FAILOVER
+        elif summary.possible_failovers:
+            yield Doubt.UNKNOWN_FAILOVER
     elif summary.expect == "failover":
-        if not summary.failovers:
+        if not any(map(_may_be_failover, summary.outages)):
             yield Doubt.NO_FAILOVER
-        elif _first_round_without_failover(summary) is not None:
+        elif _first_round_without(_may_be_failover, summary):
             yield Doubt.ROUND_WITHOUT_FAILOVER
+        elif not summary.failovers or _first_round_without(_is_failover, summary):
+            yield Doubt.UNKNOWN_FAILOVER
 
 
-def _first_round_without_failover(summary: DrillSummary) -> int | None:
-    failovers_s = [outage.end_s for outage in summary.outages if outage.new_server]
+def _is_failover(outage: OutageResult) -> bool:
+    return bool(outage.new_server)
+
+
+def _may_be_failover(outage: OutageResult) -> bool:
+    return _is_failover(outage) or outage.is_failover_unknown
+
+
+def _first_round_without(
+    counts: Callable[[OutageResult], bool], summary: DrillSummary
+) -> int | None:
+    failovers_s = [outage.end_s for outage in summary.outages if counts(outage)]
     starts_s = [round_.start_ns / NS_PER_S for round_ in summary.rounds]
     for number, (start_s, next_s) in enumerate(pairwise([*starts_s, math.inf]), 1):
         if not any(start_s <= at_s < next_s for at_s in failovers_s):

@@ -19,12 +19,14 @@ from orchestration.commands.drill.outages import SHARING_NS, Outage
 from orchestration.commands.drill.pool import MAX_POOL
 from orchestration.commands.drill.reader import Reader
 from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, Prompt, Setting, size
+from orchestration.commands.drill.roster import Roster
 from orchestration.commands.drill.sentences import SYMPTOMS, short_name
 from orchestration.commands.drill.series import LEAD_NS
 from orchestration.commands.drill.trigger import Held, output_of, run_trigger
 from orchestration.commands.drill.writers import Writers
 from orchestration.config.target import mask_passwords
 from orchestration.engines.interface.probe import Probe, ProbeError, Symptom
+from orchestration.engines.interface.server import Relation
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.request_log import clock_ns
 from orchestration.runner.progress import REFRESH_PER_S
@@ -50,6 +52,7 @@ class Monitor:
         self._run, self._plan, self._probe = run, run.manifest.plan, probe
         self._reader_probe, self._console = reader, console
         self._origin_ns = clock_ns()
+        self._roster = Roster()
         self._check: Future[Check] | None = None
         # The end of the last outage for which a check was started, and for which one succeeded.
         self._checking_ns = self._checked_ns = 0
@@ -66,10 +69,10 @@ class Monitor:
     def __enter__(self) -> Self:
         with ExitStack() as stack:
             if self._reader_probe:
-                self._reader = Reader(self._reader_probe, self._run, self.now_ns)
+                self._reader = Reader(self._reader_probe, self._run, self._roster, self.now_ns)
                 stack.callback(self._reader.stop)
             on_ack = self._reader.expect if self._reader else lambda _: None
-            self._writers = Writers(self._probe, self._run, self.now_ns, on_ack)
+            self._writers = Writers(self._probe, self._run, self._roster, self.now_ns, on_ack)
             stack.callback(self._writers.stop)
             self._tracker = self._writers.tracker
             if self._plan.workload:
@@ -176,7 +179,7 @@ class Monitor:
 
         def read() -> Setting:
             with closing(table.open_leader(self._probe, self._writers.has_ended)) as session:
-                return table.read_setting(session, self._tracker.last_ack_ns)
+                return table.read_setting(session, self._roster, self._tracker.last_ack_ns)
 
         if self._tracker.outages and not self._writers.is_down:
             reading = table.in_background(read)
@@ -304,10 +307,13 @@ class Monitor:
 
     def _announce_outages(self) -> None:
         for number, outage in enumerate(self._writers.outages, 1):
-            successor = outage.successor(self._writers.logins.starts)
+            is_service = bool(self._run.manifest.service)
+            relation = self._roster.relation_across(outage, is_service=is_service)
             server = "the same server"
-            if successor:
-                server = f"a new server ({self._name(successor, outage.old_server)})"
+            if relation is Relation.OTHER_NODE:
+                server = f"a new server ({self._name(outage.new_server, outage.old_server)})"
+            elif relation is Relation.UNKNOWN:
+                server = "a server that may or may not be the same"
             self._say_once(
                 ("outage", outage.end_ns),
                 f"Outage {number} began at {self._clock_time(outage.start_ns)} and lasted "
@@ -316,9 +322,9 @@ class Monitor:
 
     def _read_back(self) -> Check:
         with closing(table.open_leader(self._probe, self._writers.has_ended)) as session:
-            check = self._writers.history.outcomes.check(session)
+            check = self._writers.history.outcomes.check(session, self._roster)
             with suppress(ProbeError):
-                self._run.add(table.read_setting(session, check.at_ns))
+                self._run.add(table.read_setting(session, self._roster, check.at_ns))
             return check
 
     def _collect(self, future: Future[Check]) -> None:

@@ -6,11 +6,10 @@ current one gets those writes. It leads again only if new connections reach it a
 falls silent.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, Start
+from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt
 from orchestration.engines.interface.probe import Symptom
 
 # A gap between acknowledgments is an outage if it exceeds the interval between writes by this much.
@@ -28,7 +27,7 @@ class Outage:
 
     Attributes:
         gaps: for each gap, the times of the acknowledgments before and after it.
-        new_server: empty if the same server resumed, or none did.
+        new_server: empty if a server with the same name resumed, or none did.
         split_brain_ns: how long the old server kept acknowledging writes beside the new one.
         is_shared: whether the new server got a later write of the old one, as in Galera.
     """
@@ -52,15 +51,6 @@ class Outage:
     @property
     def downtime_s(self) -> float:
         return sum(end_ns - start_ns for start_ns, end_ns in self.gaps) / NS_PER_S
-
-    def successor(self, starts: Mapping[str, Start]) -> str:
-        """Return the new server, unless it is the old one after a restart.
-
-        Behind local poolers all servers have one address, but a standby predates the outage.
-        """
-        old, new = starts.get(self.old_server), starts.get(self.new_server)
-        is_restart = old and new and old.address == new.address and new.at_ns > self.start_ns
-        return "" if is_restart else self.new_server
 
 
 @dataclass(slots=True)

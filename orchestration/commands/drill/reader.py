@@ -19,8 +19,10 @@ from typing import Final
 
 from orchestration.commands.drill import table
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun, Reads
+from orchestration.commands.drill.roster import Roster
 from orchestration.commands.drill.timing import DRAIN_NS
 from orchestration.engines.interface.probe import Probe, ProbeError, Session
+from orchestration.engines.interface.server import Relation, Role, Server, is_same_process, relate
 
 TURN_S: Final = 1.0
 MAX_CONNECTIONS: Final = 8
@@ -52,7 +54,11 @@ class _Turn:
 
 
 class Reader:
-    def __init__(self, probe: Probe, run: DrillRun, now_ns: Callable[[], int]) -> None:
+    def __init__(
+        self, probe: Probe, run: DrillRun, roster: Roster, now_ns: Callable[[], int]
+    ) -> None:
+        self._roster = roster
+        self._leaders: dict[str | None, Server] = {}  # all that have acknowledged a write
         self.crash: BaseException | None = None
         self._probe, self._run, self._now_ns = probe, run, now_ns
         self._reads, self._saved_ns = Reads(), 0
@@ -63,6 +69,7 @@ class Reader:
 
     def expect(self, write: Attempt) -> None:
         with self._lock:
+            self._leaders[write.node] = self._roster.latest(write.node or "")
             self._current.unread.append(write)
             self._current.wakeup.set()
 
@@ -158,12 +165,24 @@ class Reader:
                 if sent_ns - write.end_ns <= FIRST_READ_NS:
                     self._reads.writes += 1
                     self._reads.stale += write.key not in present
-                    self._reads.on_leader += write.node == session.server
+                    role = self._role_of(session.identity, write)
+                    self._reads.on_leader += role is Role.LEADER
+                    self._reads.on_unknown += role is Role.UNKNOWN
             # A server can hold a read back until it has caught up, so only the response counts.
             self._see(turn, present, now_ns)
             self._expire_and_save(turn)
 
     # --- called only with the lock held -----------------------------------------------------------
+
+    def _role_of(self, server: Server, write: Attempt) -> Role:
+        """Return the role of the reader's server, which may have been promoted since the login."""
+        writer = self._leaders[write.node]
+        if server.role is Role.LEADER or is_same_process(writer, server):
+            return Role.LEADER
+        # A node that has never acknowledged a write can only get it by replication.
+        leaders = [writer] if server.role is Role.FOLLOWER else [*self._leaders.values()]
+        is_another = all(relate(leader, server) is Relation.OTHER_NODE for leader in leaders)
+        return Role.FOLLOWER if is_another else Role.UNKNOWN
 
     def _miss_unread(self, turn: _Turn) -> None:
         self._reads.writes += len(turn.unread)

@@ -17,12 +17,15 @@ from orchestration.commands.drill.records import (
     Attempt,
     DrillRun,
     Host,
+    Sighting,
     Skip,
     Start,
 )
+from orchestration.commands.drill.roster import Roster
 from orchestration.commands.drill.timing import PAUSE_NS
 from orchestration.config.target import mask_passwords
 from orchestration.engines.interface.probe import Probe, ProbeError, Symptom
+from orchestration.engines.interface.server import Server
 from orchestration.histories.operation import Kind, Outcome
 
 MAX_ERROR_CHARACTERS: Final = 200
@@ -113,10 +116,11 @@ class History:
 
 
 class Logins:
-    """Records, once each, the start and the host of a server, and a host that was skipped."""
+    """Records, once each, what a server says about itself, and a host that was skipped."""
 
-    def __init__(self, probe: Probe, run: DrillRun, clock: Clock) -> None:
-        self.starts: dict[str, Start] = {}
+    def __init__(self, probe: Probe, run: DrillRun, clock: Clock, roster: Roster) -> None:
+        self._roster = roster
+        self._names: dict[Server, str] = {}
         self.addresses: dict[str, str] = {}
         self._probe, self._run, self._clock = probe, run, clock
         self._skips_to_record: set[Symptom] = set()
@@ -125,15 +129,26 @@ class Logins:
         if not probe.skips_read_only:
             self._skips_to_record.add(Symptom.READ_ONLY)
 
-    def add(self, server: str) -> None:
-        if server in self._probe.uptimes and server not in self.starts:
-            address, uptime_s = self._probe.uptimes[server]
-            started_ns = self._clock.tick() - round(uptime_s * NS_PER_S)
-            self.starts[server] = Start(server, address, started_ns)
-            self._run.add(self.starts[server])
-        if server in self._probe.addresses and server not in self.addresses:
-            self.addresses[server] = self._probe.addresses[server]
-            self._run.add(Host(server, self.addresses[server]))
+    def identify(self, server: Server) -> str:
+        """Return a server's name in the history."""
+        key = msgspec.structs.replace(server, uptime_s=None)
+        if key not in self._names:
+            self._names[key] = self._roster.name_of(server)
+            self._record(Sighting(self._clock.tick(), self._names[key], server))
+        return self._names[key]
+
+    def _record(self, sighting: Sighting) -> None:
+        name, server = sighting.server, sighting.identity
+        if server.uptime_s is not None and name not in self._roster:
+            started_ns = sighting.at_ns - round(server.uptime_s * NS_PER_S)
+            self._run.add(Start(name, ":".join([*server.interfaces, server.node]), started_ns))
+        if server.address and name not in self.addresses:
+            self.addresses[name] = server.address
+            self._run.add(Host(name, server.address))
+        self._roster.add(sighting)
+        self._run.add(sighting)
+
+    def record_skips(self) -> None:
         for symptom in self._skips_to_record & self._probe.skipped:
             self._skips_to_record.remove(symptom)
             self._run.add(Skip(symptom))

@@ -17,8 +17,10 @@ import msgspec
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.requirements import Requirement
 from orchestration.config.thresholds import COMPARISONS
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.probe import TABLE_PREFIX, Replication, Symptom
 from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Server
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation
 from orchestration.load.contract import request_log
@@ -107,6 +109,12 @@ class DrillManifest(RunHeader, kw_only=True):
     client_setting: str | None = None
     cleanup_error: str = ""
 
+    @property
+    def service(self) -> str:
+        """The title of the managed service that runs the cluster, if one was recognized."""
+        service = service_named(self.revealed.manager)
+        return service.title if service else ""
+
 
 class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """A write in the format of any history.
@@ -179,7 +187,8 @@ class Reads(msgspec.Struct, kw_only=True, tag="reads"):
     """What the reader saw of some writes.
 
     Attributes:
-        writes, stale, never_visible, on_leader, errors, unanswered: as in the summary's ``reader``.
+        writes, stale, never_visible, on_leader, on_unknown, errors, unanswered: as in the summary's
+            ``reader``.
         visible_ms: for each delay, the number of writes that became visible after that long.
     """
 
@@ -188,8 +197,33 @@ class Reads(msgspec.Struct, kw_only=True, tag="reads"):
     visible_ms: dict[float, int] = {}
     never_visible: int = 0
     on_leader: int = 0
+    on_unknown: int = 0
     errors: int = 0
     unanswered: int = 0
+
+
+class Sighting(msgspec.Struct, frozen=True, tag="sighting"):
+    """The first time that a server said this about itself.
+
+    Attributes:
+        server: its name in the history, which is the same at each of its addresses.
+    """
+
+    at_ns: int
+    server: str
+    identity: Server
+
+
+class Suspect(msgspec.Struct, frozen=True, tag="suspect"):
+    """A listed host began or ceased to look like a second primary.
+
+    Attributes:
+        host: its position in the address, starting at 0.
+        server: its entry in the summary's ``suspects``, or empty if it no longer has one.
+    """
+
+    host: int
+    server: str
 
 
 class Start(msgspec.Struct, frozen=True, tag="start"):
@@ -250,7 +284,7 @@ class Prompt(msgspec.Struct, frozen=True, tag="prompt"):
     at_ns: int
 
 
-Event = Check | Round | Reads | Start | Host | Skip | Setting | Prompt
+Event = Check | Round | Reads | Sighting | Suspect | Start | Host | Skip | Setting | Prompt
 
 
 class DrillRun(msgspec.Struct, frozen=True):

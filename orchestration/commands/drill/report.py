@@ -185,6 +185,8 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
         yield from (Result(name, text) for name, text in facts.items() if text)
     elif summary.outages:
         text = f"{summary.failovers:,} in {len(summary.outages):,} outages"
+        if summary.possible_failovers:
+            text += f" (unknown for {summary.possible_failovers:,})"
         if summary.losing_share_at_most is not None:
             text += (
                 f"; {summary.losing_failovers:,} lost data "
@@ -200,7 +202,15 @@ def _change(outage: OutageResult, addresses: Mapping[str, str]) -> str:
     name = literal(short_name(old, new, addresses))
     if new:
         return f"moved from {name} to {literal(short_name(new, old, addresses))}"
+    if outage.is_failover_unknown:
+        return f"unknown whether {name} resumed or was replaced"
     return f"{name} resumed, without a failover" if outage.is_over else name
+
+
+def _failover(outage: OutageResult) -> str:
+    if outage.is_failover_unknown:
+        return "unknown"
+    return "yes" if outage.new_server else "no"
 
 
 def _interrupted(outage: OutageResult) -> str:
@@ -292,7 +302,7 @@ def _outage_columns(
     return [
         Column(heading, [str(outage.number) for outage in outages], is_key=True),
         words("started", [f"{outage.started_at:%H:%M:%S}" for outage in outages], rank=2),
-        words("failover", ["yes" if outage.new_server else "no" for outage in outages]),
+        words("failover", [*map(_failover, outages)]),
         Column("k", [ABSENT if outage.k is None else str(outage.k) for outage in outages], rank=1),
         Column("downtime", [*map(_outage_downtime, outages)]),
         Column(

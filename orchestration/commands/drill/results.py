@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from orchestration.commands.drill import protection
+from orchestration.commands.drill import protection, released_servers
 from orchestration.commands.drill.attribution import Causes, Checks, Symptoms
 from orchestration.commands.drill.delays import Delays
 from orchestration.commands.drill.kinds import Kinds
@@ -26,13 +26,16 @@ from orchestration.commands.drill.records import (
     Reads,
     Round,
     Setting,
+    Sighting,
     Skip,
     Start,
+    Suspect,
     contains,
     rounded_s,
     size,
 )
 from orchestration.commands.drill.recovery import Recovery
+from orchestration.commands.drill.roster import Roster
 from orchestration.commands.drill.sentences import is_split_brain_open, main_results, warnings
 from orchestration.commands.drill.series import LEAD_NS
 from orchestration.commands.drill.summary import (
@@ -45,6 +48,7 @@ from orchestration.commands.drill.summary import (
 )
 from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.commands.drill.verdict import judge
+from orchestration.engines.interface.server import Relation
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Outcome
 
@@ -86,7 +90,8 @@ def summarise(
         longest_pause_ns = max(longest_pause_ns, attempt.paused_ns)
     tracker.finish(end_ns)
     checks = Checks(islice(run.events(Check), check_count), tracker)
-    starts = {start.server: start for start in run.events(Start)}
+    relations = _relations(run, tracker.outages)
+    suspects = {suspect.host: suspect.server for suspect in run.events(Suspect)}
     summary = DrillSummary(
         run=manifest.run,
         status=manifest.status,
@@ -102,13 +107,15 @@ def summarise(
         is_verified=checks.last.is_final,
         is_check_misdirected=checks.is_misdirected,
         outages=[
-            _outage_result(number, outage, outage.successor(starts), manifest.began_at, checks.last)
+            _outage_result(number, outage, relations[number - 1], manifest.began_at, checks.last)
             for number, outage in enumerate(tracker.outages, 1)
         ],
         delays=[*delays.longest(tracker, end_ns)],
         skipped_hosts=[skip.symptom for skip in run.events(Skip)],
         addresses={host.server: host.address for host in run.events(Host)},
-        failovers=sum(bool(outage.successor(starts)) for outage in tracker.outages),
+        failovers=relations.count(Relation.OTHER_NODE),
+        service=manifest.service,
+        suspects=sorted({server for server in suspects.values() if server}),
         rounds=[*run.events(Round)],
         reader=_reader_result(run.events(Reads)) if plan.reader_url else None,
         timeline=_empty_timeline(end_ns, plan.interval_ns),
@@ -140,6 +147,14 @@ def summarise(
     return summary
 
 
+def _relations(run: DrillRun, outages: Sequence[Outage]) -> list[Relation | None]:
+    if sightings := [*run.events(Sighting)]:
+        roster, is_service = Roster(sightings), bool(run.manifest.service)
+        return [roster.relation_across(outage, is_service=is_service) for outage in outages]
+    starts = {start.server: start for start in run.events(Start)}
+    return [released_servers.relation_across(outage, starts) for outage in outages]
+
+
 def _timeouts_ns(
     rounds: Sequence[Round], outages: Sequence[Outage], plan: DrillPlan
 ) -> Iterator[int]:
@@ -168,7 +183,7 @@ def _application_result(
 
 
 def _outage_result(
-    number: int, outage: Outage, successor: str, began_at: datetime, last: Check
+    number: int, outage: Outage, relation: Relation | None, began_at: datetime, last: Check
 ) -> OutageResult:
     is_checked = last.is_final or last.at_ns > outage.end_ns
     return OutageResult(
@@ -179,7 +194,8 @@ def _outage_result(
         downtime_s=round(outage.downtime_s, 3),
         is_over=outage.is_over,
         old_server=outage.old_server,
-        new_server=successor,
+        new_server=outage.new_server if relation is Relation.OTHER_NODE else "",
+        relation=relation,
         split_brain_s=rounded_s(outage.split_brain_ns),
         lost=0 if is_checked else None,
         committed=0 if is_checked else None,
@@ -280,7 +296,7 @@ def _reader_result(batches: Iterable[Reads]) -> ReaderResult:
         index = bisect_left(ranks, percent * (visible.total() + totals["never_visible"]) / 100)
         return delays_ms[index] if index < len(delays_ms) else None
 
-    names = ("writes", "stale", "never_visible", "on_leader", "errors", "unanswered")
+    names = ("writes", "stale", "never_visible", "on_leader", "on_unknown", "errors", "unanswered")
     return ReaderResult(
         p50_ms=percentile(50), p99_ms=percentile(99), **{name: totals[name] for name in names}
     )

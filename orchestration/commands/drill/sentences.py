@@ -1,5 +1,6 @@
 """The results of a drill in words."""
 
+import re
 import statistics
 from collections.abc import Collection, Iterator, Mapping
 from enum import Enum
@@ -16,7 +17,7 @@ from orchestration.commands.drill.summary import (
     RequirementResult,
 )
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS
-from orchestration.engines.interface.probe import Symptom, address_of_server
+from orchestration.engines.interface.probe import Symptom
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
@@ -59,8 +60,13 @@ TOPIC_OF_QUANTITY: Final = {
 
 def short_name(server: str, other: str, addresses: Mapping[str, str]) -> str:
     """Return a server's address, or its whole name if ``other`` has the same address."""
-    address, of_other = (addresses.get(name) or address_of_server(name) for name in (server, other))
+    address, of_other = (addresses.get(name) or _abbreviated(name) for name in (server, other))
     return server if address == of_other else address
+
+
+def _abbreviated(name: str) -> str:
+    """Shorten "ADDRESS started TIME" and "ADDRESS, server_id ID", for display only."""
+    return re.split(r" started |, server_id ", name)[0]
 
 
 def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
@@ -124,7 +130,7 @@ def _database_headline(summary: DrillSummary) -> str:
     longest = seconds(max(outage.downtime_s for outage in summary.outages))
     if len(summary.outages) > 1:
         longest = f"up to {longest}"
-    change = "" if summary.failovers else ", without a failover"
+    change = "" if summary.failovers or summary.possible_failovers else ", without a failover"
     return (
         f"Writes were down for {longest}{change}. {_none_lost(summary)}. "
         "Your application may take longer to recover."
@@ -220,6 +226,14 @@ def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
         yield _lowered_quorum_warning(*lowering)
     if split := [outage for outage in summary.outages if outage.split_brain_s]:
         yield _split_brain_warning(split, summary.duration_s)
+    if summary.possible_failovers:
+        yield _unknown_failover_warning(summary)
+    for server in summary.suspects:
+        yield Caution(
+            f"A listed server ({literal(server)}) accepts writes, but was not receiving those of "
+            "the primary.",
+            "It may be a second primary. Make it read-only, or remove it from the URL.",
+        )
     for delay in summary.delays:
         text = delay_in_words(delay.cause, delay.duration_s, is_over=delay.is_over)
         yield Caution(f"{text}.", delay_remedy({delay.cause}, summary.engine))
@@ -239,6 +253,20 @@ def _database_warnings(summary: DrillSummary) -> Iterator[Caution]:
         yield Caution(
             f"The drill was suspended or starved of CPU time for {seconds(summary.paused_s)}."
         )
+
+
+def _unknown_failover_warning(summary: DrillSummary) -> Caution:
+    reason, source = "the servers do not show it to this user", "the servers' logs"
+    if summary.service:
+        reason = f"on {summary.service}, a failover to a copy of the disk can look like a restart"
+        source = "the service's event log"
+    remedy = f"The downtime and the loss apply in either case. Look for the failover in {source}"
+    if summary.expect:
+        remedy += ", and run the drill without `--expect`; `--require` still checks your limits"
+    outages = count(summary.possible_failovers, "outage")
+    return Caution(
+        f"It is unknown whether the primary changed in {outages}: {reason}.", f"{remedy}."
+    )
 
 
 def delay_in_words(cause: str, duration_s: float, *, is_over: bool) -> str:
@@ -294,6 +322,11 @@ def _reader_warnings(reader: ReaderResult, failovers: int) -> Iterator[Caution]:
         yield Caution(
             f"{count(reader.on_leader, 'read')} went to the primary.",
             "Check that `--reader` leads to a replica.",
+        )
+    if reader.on_unknown and reader.is_leader_only:
+        yield Caution(
+            f"{count(reader.on_unknown, 'read')} went to a server whose role is unknown.",
+            "Check that `--reader` leads to a read-only replica.",
         )
     if reader.never_visible:
         yield Caution(f"The reader gave up waiting for {count(reader.never_visible, 'write')}.")

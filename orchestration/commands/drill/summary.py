@@ -7,6 +7,7 @@ import msgspec
 
 from orchestration.analysis.intervals import Result
 from orchestration.commands.drill.records import Expectation, Round
+from orchestration.engines.interface.server import Relation
 
 SCHEMA: Final = 1
 UNOBSERVED: Final = "unobserved"
@@ -29,8 +30,11 @@ class OutageResult(msgspec.Struct, kw_only=True):
             times if the outage has several gaps.
         is_over: whether writes resumed. If not, ``end_s`` is the end of the drill, and
             ``downtime_s`` is a lower bound.
-        old_server, new_server: the servers before and after it. ``new_server`` is empty if the same
-            server resumed, or none did.
+        old_server, new_server: the servers before and after it. ``new_server`` is empty unless
+            another node is known to have taken over.
+        relation: what the server after it is to the one before. ``unknown`` means that the servers
+            do not show whether it was a failover. It is None if no server resumed, or if one with
+            the same name did in a drill up to version 0.6.0.
         split_brain_s: how long the old server kept acknowledging writes after the new one began to.
             It is 0 if the new one got them.
         seconds_by_symptom: the downtime by symptom: ``refused``, ``timed_out``, ``read_only``,
@@ -54,6 +58,7 @@ class OutageResult(msgspec.Struct, kw_only=True):
     is_over: bool
     old_server: str
     new_server: str
+    relation: Relation | None = None
     split_brain_s: float
     seconds_by_symptom: dict[str, float] = {}
     lost: int | None = None
@@ -64,6 +69,10 @@ class OutageResult(msgspec.Struct, kw_only=True):
     is_unreplicated: bool = False
     k: int | None = None
     k_after: int | None = None
+
+    @property
+    def is_failover_unknown(self) -> bool:
+        return self.relation is Relation.UNKNOWN
 
 
 class Delay(msgspec.Struct, frozen=True):
@@ -88,8 +97,8 @@ class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
             that saw it. They include writes that were not sampled. A percentile is None if too many
             writes never became visible.
         never_visible: writes that were still missing when the reader stopped waiting.
-        on_leader, errors: writes that were read from the server that had acknowledged them, and
-            failed reads or logins.
+        on_leader, errors: writes that were read from a primary, and failed reads or logins.
+        on_unknown: writes that were read from a server whose role is unknown.
         unanswered: writes that count as stale because their first read failed or hung.
     """
 
@@ -99,13 +108,14 @@ class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
     p99_ms: float | None
     never_visible: int
     on_leader: int
+    on_unknown: int = 0
     errors: int
     unanswered: int = 0
 
     @property
     def is_leader_only(self) -> bool:
-        """Whether the leader answered reads, and no other server did."""
-        return 0 < self.on_leader == self.writes - self.unanswered
+        """Whether reads were answered, but none by a server that is known to be a follower."""
+        return 0 < self.on_leader + self.on_unknown == self.writes - self.unanswered
 
 
 class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -268,7 +278,10 @@ class DrillSummary(msgspec.Struct, kw_only=True):
         skipped_hosts: the symptoms of hosts that logins skipped, although the URL does not ask for
             that.
         addresses: for each server whose name has no host, where the drill first reached it.
-        failovers: outages after which another server acknowledged writes.
+        service: the managed service that runs the cluster, if one was recognized.
+        suspects: listed servers that accepted writes, but were not receiving those of the primary
+            when they were last seen.
+        failovers: outages after which another node is known to have acknowledged writes.
         losing_failovers: failovers with data loss.
         losing_share_at_most: the 95% upper bound on their probability. It is None without a
             failover, without the final check, or if writes were lost outside a failover.
@@ -307,6 +320,8 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     delays: list[Delay] = []
     skipped_hosts: list[str] = []
     addresses: dict[str, str] = {}
+    service: str = ""
+    suspects: list[str] = []
     failovers: int
     losing_failovers: int = 0
     losing_share_at_most: float | None = None
@@ -321,6 +336,11 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     def has_fault(self) -> bool:
         """Whether there was something to measure: an outage, or a fault that need not cause one."""
         return bool(self.outages) or (self.expect == "no-failover" and self.acknowledged > 0)
+
+    @property
+    def possible_failovers(self) -> int:
+        """The number of outages of which it is unknown whether they were failovers."""
+        return sum(outage.is_failover_unknown for outage in self.outages)
 
     @property
     def unattributed(self) -> int:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from orchestration.commands.drill.records import Attempt, Check, Ranges, Setting, extend
+from orchestration.commands.drill.roster import Roster
 from orchestration.engines.interface.probe import (
     MissingTableError,
     Probe,
@@ -84,11 +85,12 @@ def open_leader(probe: Probe, has_ended: Callable[[], bool] = lambda: False) -> 
     return _marked(probe.connect(for_writes=True), has_ended)
 
 
-def open_among_hosts(probe: Probe, servers: Collection[str]) -> Session:
+def open_among_hosts(probe: Probe, roster: Roster, servers: Collection[str]) -> Session:
     """Like `open_leader`, for one of these servers, wherever the address lists it."""
     for log_in in probe.logins_per_host():
         with suppress(ProbeError):
-            if (session := log_in()).server in servers:
+            session = log_in()
+            if roster.name_of(session.identity) in servers:
                 return _marked(session, lambda: False)
             session.close()
     raise ProbeError(Symptom.ERROR, "no host leads to the expected server", is_definite=True)
@@ -103,12 +105,12 @@ def _marked(session: Session, has_ended: Callable[[], bool]) -> Session:
     return session
 
 
-def read_setting(session: Session, at_ns: int) -> Setting:
+def read_setting(session: Session, roster: Roster, at_ns: int) -> Setting:
     """Ask a session of `open_leader` how its server replicates."""
     server = session.describe()
     return Setting(
         at_ns=at_ns,
-        server=session.server,
+        server=roster.name_of(session.identity),
         durability=server.durability,
         replication=server.replication,
         revealed=server.revealed,
@@ -137,7 +139,7 @@ class Outcomes:
         self._codes.extend(bytes(max(attempt.key + 1 - len(self._codes), 0)))
         self._codes[attempt.key], self._end_ns = _CODES.get(attempt.outcome, 0), attempt.end_ns
 
-    def check(self, session: Session, *, is_final: bool = False) -> Check:
+    def check(self, session: Session, roster: Roster, *, is_final: bool = False) -> Check:
         """Read the whole table. Writes that end meanwhile are left to the next check."""
         at_ns = self._end_ns
         codes = bytes(self._codes)
@@ -151,5 +153,9 @@ class Outcomes:
             extend(lost, (n for n in page if codes[n] == ok and n not in present))
             extend(committed, (n for n in page if codes[n] == unknown and n in present))
         return Check(
-            at_ns=at_ns, server=session.server, lost=lost, committed=committed, is_final=is_final
+            at_ns=at_ns,
+            server=roster.name_of(session.identity),
+            lost=lost,
+            committed=committed,
+            is_final=is_final,
         )

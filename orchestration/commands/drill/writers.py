@@ -5,7 +5,7 @@ New connections show where the address leads now. They are opened on schedule, w
 earlier attempts, so that a timeout never delays the discovery that the database is back. A new
 connection adds a write only if an acknowledgment is overdue, or if it has reached another server.
 An address with several hosts leads to the first that works. So each host is also watched by itself,
-and gets a write once it has been promoted beside a leader that still works.
+for a second leader; see `hosts.py`.
 
 Invariant: every write that is sent gets exactly one line in the history, in the order in which the
 writes end. Whoever removes an attempt from `Pool.pending` records it: its own thread, or `stop`.
@@ -26,17 +26,24 @@ from typing import Final
 import msgspec
 
 from orchestration.commands.drill import table
+from orchestration.commands.drill.hosts import WatchedHost
 from orchestration.commands.drill.outages import Outage, OutageTracker
 from orchestration.commands.drill.pool import Idle, Inbox, Pending, Pool
 from orchestration.commands.drill.recording import Clock, History, Logins
-from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun
+from orchestration.commands.drill.records import (
+    NS_PER_MS,
+    NS_PER_S,
+    Attempt,
+    DrillRun,
+    Suspect,
+)
+from orchestration.commands.drill.roster import Roster
 from orchestration.commands.drill.timing import MAX_SPLIT_BRAIN_NS, PROBE_NS, STEADY_PROBE_NS
 from orchestration.engines.interface.probe import (
     Probe,
     ProbeError,
     Session,
     Symptom,
-    address_of_server,
 )
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
@@ -62,9 +69,9 @@ def _raise_file_limit() -> None:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
 
 
-def _has(session: Session, number: int) -> bool:
+def _has_any(session: Session, first: int, end: int) -> bool:
     with suppress(ProbeError):
-        return bool(session.read(number, number + 1))
+        return bool(session.read(first, end))
     return False
 
 
@@ -75,25 +82,27 @@ class Writers:
         self,
         probe: Probe,
         run: DrillRun,
+        roster: Roster,
         now_ns: Callable[[], int],
         on_ack: Callable[[Attempt], None],
     ) -> None:
-        self._probe, self._on_ack = probe, on_ack
+        self._probe, self._run, self._on_ack = probe, run, on_ack
         self._lock = threading.Lock()
         self._clock = Clock(now_ns)
         self._pool = Pool()
         self.tracker = OutageTracker(run.manifest.plan.interval_ns)
         self.history = History(run, probe.secret)
-        self.logins = Logins(probe, run, self._clock)
+        self.logins = Logins(probe, run, self._clock, roster)
         self.crash: BaseException | None = None
         self._due_ns = self._clock.tick_ns  # of the next write
         self._end_ns = self._clock.tick_ns  # of the history so far
         self._sought_ns = 0  # when the leader was last asked for a former leader's write
+        self._last_ack: Attempt | None = None  # of the leader
         self._is_stopping = False
         _raise_file_limit()
         self._start(self._schedule)
-        for log_in in probe.logins_per_host():
-            self._start(partial(self._watch_host, log_in))
+        for position, log_in in enumerate(probe.logins_per_host()):
+            self._start(partial(self._watch_host, position, log_in))
 
     @property
     def outages(self) -> list[Outage]:
@@ -169,21 +178,35 @@ class Writers:
                 self._start(partial(self._serve, login, self._probe.connect_as_application))
             time.sleep(min(wait_ns, TICK_NS) / NS_PER_S)
 
-    def _watch_host(self, log_in: Callable[[], Session]) -> None:
-        """A host that accepted writes all along may be a replica, which a write would damage."""
-        usual = None  # the address of its server, or "" since it was read-only
+    def _watch_host(self, position: int, log_in: Callable[[], Session]) -> None:
+        host = WatchedHost()
         while not self._is_stopping:
+            suspect = host.suspect
             try:
-                session = log_in()
+                self._visit(host, log_in())
             except ProbeError as error:
-                usual = "" if error.symptom is Symptom.READ_ONLY else usual
-            else:
-                address = address_of_server(session.server)
-                if usual is None or session.server == self.tracker.server:
-                    usual = address
-                if address == usual or not self._write_to_rival(session):
-                    session.close()
+                host.note_failure(error.symptom)
+            with self._lock:
+                if host.suspect != suspect and not self._is_stopping:
+                    self._run.add(Suspect(position, host.suspect))
             time.sleep(STEADY_PROBE_NS / NS_PER_S)
+
+    def _visit(self, host: WatchedHost, session: Session) -> None:
+        server, name, now_ns = session.identity, self._name(session), self._clock.tick_ns
+        if name == self.tracker.server:
+            host.note_leading(server, now_ns)
+        elif not host.is_promoted(server, now_ns):
+            host.note_writable(server, now_ns)
+            if self._last_ack:
+                host.check(name, self._last_ack, partial(_has_any, session))
+        elif self._write_to_rival(session):
+            return
+        session.close()
+
+    def _name(self, session: Session) -> str:
+        with self._lock:
+            # A response after the end must not change the run's files.
+            return "" if self.has_ended() else self.logins.identify(session.identity)
 
     def _write_to_rival(self, session: Session) -> bool:
         """Return whether it is written to. Only the application's address can end an outage."""
@@ -201,9 +224,10 @@ class Writers:
         session = None
         try:
             session = log_in()
+            server = self._name(session)
             with self._lock:
-                self.logins.add(session.server)
-                self._admit(login, session.server)
+                self.logins.record_skips()
+                self._admit(login, server)
             while self._write(session, pending, inbox) and (following := inbox.get()):
                 pending = following
         except ProbeError as error:
@@ -224,18 +248,19 @@ class Writers:
             if error.symptom is not Symptom.READ_ONLY or self._probe.follows_leader:
                 raise
             return self._keep_rejected(pending, error, inbox)
+        server = self._name(session)
         if pending.sought and not (
-            session.server == pending.server and _has(session, pending.sought)
+            server == pending.server and _has_any(session, pending.sought, pending.sought + 1)
         ):
             pending.sought = 0
         with self._lock:
             # If a pooler has chosen another server, that shows where the address leads now.
             # A server that accepts writes again was promoted, and is not in a split brain.
-            pending.is_fresh |= pending.server != session.server or bool(pending.rejected_ns)
-            pending.server = session.server
+            pending.is_fresh |= pending.server != server or bool(pending.rejected_ns)
+            pending.server = server
             self._finish(pending, None)
-            if is_kept := self._belongs_in_pool(session.server, pending):
-                self._pool.idle.append(Idle(session.server, inbox))
+            if is_kept := self._belongs_in_pool(server, pending):
+                self._pool.idle.append(Idle(server, inbox))
             return is_kept
 
     def _keep_rejected(self, pending: Pending, error: ProbeError, inbox: Inbox) -> bool:
@@ -344,4 +369,5 @@ class Writers:
         if leader and leader != self.tracker.server:
             self._pool.note_disruption(now_ns)
         if pending.server == self.tracker.server:
+            self._last_ack = attempt
             self._on_ack(msgspec.structs.replace(attempt, end_ns=now_ns))

@@ -28,6 +28,7 @@ from orchestration.engines.interface.replica_check import (
     nothing_compared,
 )
 from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Relation, Role, Server, relate
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import (
     ClusterInfo,
@@ -89,8 +90,12 @@ class AttachedCluster(RestoredCluster):
         """The connected replicas; None if the leader does not know them by name."""
         return None
 
+    def server_at(self, url: str) -> Server:
+        """What the server at a URL says about itself."""
+        return Server(name=url, node=repr(self.server_id(url)))
+
     def server_id(self, url: str) -> object:
-        """A value that is equal for two URLs only if they lead to the same server."""
+        """The node for the default `server_at`: equal for two URLs only if they have one server."""
         return url
 
     def absent_names(self) -> list[str]:
@@ -386,18 +391,20 @@ class AttachedCluster(RestoredCluster):
         return Parity.of(map(_as_late, parity.replicas), parity.key_count) if is_late else parity
 
     def distinct_followers(self, urls: Iterable[str]) -> list[str]:
-        """``--follower`` can name the leader, or one server by several addresses."""
-        seen, distinct = [self._identity(self.leader_url)], []
+        """Leave out leaders, further addresses of one server, and servers that are unknown."""
+        seen, distinct = [self._server_if_reachable(self.leader_url)], []
         for url in urls:
-            if (identity := self._identity(url)) not in seen:
-                seen.append(identity)
+            server = self._server_if_reachable(url)
+            is_another = all(relate(other, server) is Relation.OTHER_NODE for other in seen)
+            if is_another and server.role is not Role.LEADER:
+                seen.append(server)
                 distinct.append(url)
         return distinct
 
-    def _identity(self, url: str) -> object:
+    def _server_if_reachable(self, url: str) -> Server:
         with suppress(ClusterError):
-            return self.server_id(url)
-        return url
+            return self.server_at(url)
+        return Server()
 
     def _of_distinct_followers(self, parity: Parity) -> Parity:
         matching = {replica.url for replica in parity.replicas if replica.status == "match"}

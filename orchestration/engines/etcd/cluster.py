@@ -20,6 +20,7 @@ from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.server import Role, Server
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
@@ -161,8 +162,11 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 
     place = "the keys with the prefix quorumeter/"
 
-    def server_id(self, url: str) -> object:
-        return self._status(url)["header"]["member_id"]
+    def server_at(self, url: str) -> Server:
+        status = self._status(url)
+        member_id = status["header"]["member_id"]
+        role = Role.LEADER if status.get("leader") == member_id else Role.FOLLOWER
+        return Server(name=url, node=member_id, role=role)
 
     def has_place(self) -> bool:
         return bool(self.contents(self.leader_url))

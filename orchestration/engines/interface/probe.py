@@ -7,7 +7,6 @@ server that a pooler could lose, and needs no privilege except on its own table.
 
 import errno
 import os
-import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
@@ -16,6 +15,7 @@ from typing import ClassVar, Final, Literal, NamedTuple, Protocol, TypeVar
 
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Server
 from orchestration.errors import ClusterError, UsageError
 
 TABLE_PREFIX: Final = "quorumeter_drill_"
@@ -79,20 +79,11 @@ class ServerInfo(NamedTuple):
     client_setting: str = ""
 
 
-def address_of_server(server: str) -> str:
-    """Return `Session.server` without what tells apart the servers at one address.
-
-    Histories store only the whole name, so its format is fixed: "ADDRESS", "ADDRESS started TIME"
-    or "ADDRESS, server_id ID".
-    """
-    return re.split(r" started |, server_id ", server)[0]
-
-
 class Session(Protocol):
     """One connection, used by one thread at a time. Methods raise `ProbeError`, and never retry."""
 
-    server: str
-    """Names the server of the last write, or else of the login. A failover must change it."""
+    identity: Server
+    """The server of the last write, or else of the login."""
 
     def describe(self) -> ServerInfo: ...
 
@@ -126,16 +117,13 @@ class Probe(ABC):
 
     Attributes:
         place: the table in the engine's words, such as "the table quorumeter_drill_1f0c9a7e".
-        by_hand: the command with which a user removes it.
+        by_hand: the command with which a user removes it. A login for writes can refine it.
         follows_leader: whether the engine's clients leave a read-only server by themselves.
         may_have_consumers: false for a cluster of our own, in which a publication has no
             subscriber that the table could harm.
         host_timeout_s: how long a login waits for one of several hosts, if the address says so.
         skips_read_only: whether the address tells clients to skip hosts that are read-only.
         skipped: how the hosts had failed that successful logins have skipped.
-        uptimes: for each `Session.server` that a restart changes, the part that stays the same,
-            and the server's uptime in seconds at the last login.
-        addresses: for each `Session.server` that does not name its host, where a login reached it.
     """
 
     bytes_per_write: ClassVar[float]
@@ -151,8 +139,6 @@ class Probe(ABC):
     def __init__(self, url: str, secret: str, table: str) -> None:
         self.url, self.secret, self.table = url, secret, table
         self.skipped: set[Symptom] = set()
-        self.uptimes: dict[str, tuple[str, float]] = {}
-        self.addresses: dict[str, str] = {}
 
     @staticmethod
     def parse_address(engine: Engine, address: str, option: str) -> str:

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from orchestration import shell
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
@@ -29,6 +30,7 @@ from orchestration.engines.interface.probe import (
     first_session,
 )
 from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Role, Server
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import BATCH_OPERATIONS, delete_in_batches
@@ -57,6 +59,8 @@ class _Status(msgspec.Struct):
     is_open: bool
     write_quorum: int | None
     members: list[Member]
+    base_epoch: int = 0
+    base_leader: str | None = None
     cluster_id: str = ""
     durable: bool = False
     isolated: bool = False
@@ -106,8 +110,12 @@ class KvSession:
         self._prefix = parts.path
         self._connection = HTTPConnection(parts.netloc, timeout=CONNECT_TIMEOUT_S)
         self.status = self._call("GET", "/admin/status", _Status)
-        is_leader = self.status.role == "leader"
-        self.server = _leader_of(self.status.epoch) if is_leader else self.status.node_id
+        self.is_direct = endpoint(self.status.url) == endpoint(url)
+        self.identity = Server(
+            name=self.status.node_id, node=self.status.node_id, role=Role.FOLLOWER
+        )
+        if self.status.role == "leader":
+            self.identity = self._leader_of(self.status.epoch)
         self._connection.timeout = RESPONSE_TIMEOUT_S
         if self._connection.sock:
             self._connection.sock.settimeout(RESPONSE_TIMEOUT_S)
@@ -136,7 +144,7 @@ class KvSession:
 
     def write(self, number: int) -> None:
         position = self._call("PUT", f"/kv/{self._table}:{number}", _Position, {"value": "1"})
-        self.server = _leader_of(position.epoch)
+        self.identity = self._leader_of(position.epoch)
         # A proxy may send later reads to a follower, which must catch up before it responds.
         self._after = f"?after={position.epoch}.{position.seq}"
 
@@ -162,6 +170,20 @@ class KvSession:
 
     def close(self) -> None:
         self._connection.close()
+
+    def _leader_of(self, epoch: int) -> Server:
+        """The response to a write names no node, but each epoch has only one leader."""
+        status = self.status
+        node = status.base_leader if epoch == status.base_epoch else None
+        if status.role == "leader" and epoch == status.epoch:
+            node = status.node_id
+        return Server(
+            name=f"leader of epoch {epoch}",
+            address=urlsplit(self._url).netloc if self.is_direct else "",
+            node=node or "",
+            incarnation=str(epoch),
+            role=Role.LEADER,
+        )
 
     def _has(self, number: int) -> bool:
         if number >= len(self._present) or not self._present[number]:
@@ -214,11 +236,6 @@ class KvSession:
         raise error
 
 
-def _leader_of(epoch: int) -> str:
-    """The response to a write names no node, but each epoch has only one leader."""
-    return f"leader of epoch {epoch}"
-
-
 def _error_of(status: int, body: bytes) -> ProbeError:
     symptom = _SYMPTOMS.get(status, Symptom.ERROR)
     try:
@@ -243,14 +260,20 @@ class KvProbe(Probe):
     def __init__(self, url: str, secret: str, table: str) -> None:
         super().__init__(url, secret, table)
         self.place = f"the key range {table}:*"
-        with_token = f'echo "Authorization: Bearer ${KV.token_variable}" | curl -s -H @-'
-        self.by_hand = (
-            f"{with_token if secret else 'curl -s'} {url}/dump | grep -o '{table}:[0-9]*' | "
-            f"xargs -I KEY curl -s -X DELETE {url}/kv/KEY"
-        )
         # When each node was last tried, or 0 if it was the leader then. Trying the oldest first
         # keeps new attempts from queuing behind a node that does not respond.
         self._tried_ns = {url: 0}
+        self.by_hand = self._removal()
+
+    def _removal(self) -> str:
+        """Only the leader deletes keys, and any node may lead by the time that this is run."""
+        with_token = f'echo "Authorization: Bearer ${KV.token_variable}" | curl -s -H @-'
+        nodes = " ".join(map(shell.quote, sorted(self._tried_ns)))
+        return (
+            f"for node in {nodes}; do {with_token if self.secret else 'curl -s'} $node/dump | "
+            f"grep -o '{self.table}:[0-9]*' | xargs -I KEY curl -sf -X DELETE $node/kv/KEY "
+            "|| true; done"
+        )
 
     @staticmethod
     def parse_address(engine: Engine, address: str, option: str) -> str:
@@ -275,13 +298,13 @@ class KvProbe(Probe):
         session = KvSession(url, self.secret, self.table)
         status = session.status
         if len(self._tried_ns) == 1:
-            if endpoint(status.url) != endpoint(url):
+            if not session.is_direct:
                 return session  # a proxy may send writes to another node than this request
             for other in {member.url for member in status.members} - {status.url}:
                 with suppress(UsageError):
                     self._tried_ns[self.parse_address(KV, other, "A node's URL")] = 1
+            self.by_hand = self._removal()
         if status.is_open:
-            self.addresses.setdefault(session.server, urlsplit(url).netloc)
             if not status.isolated:  # otherwise it would never learn of its successor
                 self._tried_ns[url] = 0
             return session

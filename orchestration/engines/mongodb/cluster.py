@@ -33,6 +33,7 @@ from orchestration.engines.mongodb.client import (
 )
 from orchestration.engines.mongodb.privileges import grant, missing_roles
 from orchestration.engines.mongodb.revealed import reveal
+from orchestration.engines.mongodb.server import server_from
 from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.mongodb import (
     CLIENT_ADDRESS_TAG,
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
     from pymongo import MongoClient
 
     from orchestration.engines.interface.revealed import Revealed
+    from orchestration.engines.interface.server import Server
 
 COLLECTION = "kv"
 # Our own writes wait for no secondary. By default, they would wait for a majority.
@@ -282,8 +284,8 @@ class AttachedMongo(MongoServers, AttachedCluster):
         hosts = ConnectionString.split(self.location.url).hosts
         return self.location.url.replace(hosts, ",".join(sorted(hosts.split(","))), 1)
 
-    def server_id(self, url: str) -> object:
-        return self._ask(url, {"hello": 1}).get("me", url)
+    def server_at(self, url: str) -> Server:
+        return server_from(self._ask(url, {"hello": 1}), url)
 
     def has_place(self) -> bool:
         with self._client(self.leader_url) as client:

@@ -26,6 +26,7 @@ from orchestration.engines.interface.probe import (
     Symptom,
 )
 from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Server
 from orchestration.engines.mongodb import MONGODB
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.mongodb.client import (
@@ -37,6 +38,7 @@ from orchestration.engines.mongodb.client import (
     state_of,
 )
 from orchestration.engines.mongodb.revealed import W, reveal
+from orchestration.engines.mongodb.server import server_from
 from orchestration.load.contract.mongodb import (
     DATABASE,
     NO_RETRIES,
@@ -86,7 +88,7 @@ class MongoSession:
             _database_of(parts),
             write_concern=concern if concern.acknowledged else pymongo.WriteConcern(w=1),
         )[table]
-        self.server, self._election_id = "", None
+        self.identity, self._election_id = Server(), None
 
     def log_in(self, start_s: float, *, for_writes: bool) -> list[str]:
         """Return the members that can become the primary."""
@@ -100,14 +102,14 @@ class MongoSession:
             if hello["isWritablePrimary"] or (hello["secondary"] and not for_writes):
                 return list(hello["hosts"])
             if hello["secondary"]:
-                detail = f"{self.server} is a secondary"
+                detail = f"{self.identity.name} is a secondary"
                 if self._parts.is_direct:
                     detail += (
                         f". To find the primary, pass the URL parameter replicaSet="
                         f"{hello['setName']} without directConnection"
                     )
                 raise ProbeError(Symptom.READ_ONLY, detail, is_definite=True)
-            detail = f"{self.server} is neither the primary nor a secondary"
+            detail = f"{self.identity.name} is neither the primary nor a secondary"
             raise ProbeError(Symptom.REFUSED, detail, is_definite=True)
 
     def describe(self) -> ServerInfo:
@@ -167,7 +169,10 @@ class MongoSession:
             cursor = self._collection.find(query, batch_size=end - first + 1)
             numbers = {document["_id"] for document in cursor}
         if cursor.address and not self._parts.is_direct:
-            self.server = join_host(*cursor.address)  # a read preference chooses for each read
+            # A read preference chooses a member for each read.
+            member = self._client.topology_description.server_descriptions().get(cursor.address)
+            if member and member.is_server_type_known:
+                self.identity = server_from(_last_hello(member), join_host(*cursor.address))
         return numbers
 
     def drill_tables(self) -> Collection[str]:
@@ -202,7 +207,7 @@ class MongoSession:
 
     def _identify(self) -> Mapping[str, Any]:
         hello = self._command("hello")
-        self.server = hello.get("me", self._parts.hosts).lower()
+        self.identity = server_from(hello, self._parts.hosts)
         self._election_id = hello.get("electionId")
         return hello
 
@@ -232,6 +237,16 @@ class MongoSession:
 
     def _command(self, name: str) -> Mapping[str, Any]:
         return self._client.admin.command(name, read_preference=self._client.read_preference)
+
+
+def _last_hello(member: ServerDescription) -> dict[str, Any]:
+    """Return what the client remembers of a member's last heartbeat."""
+    return {
+        "me": join_host(*member.me) if member.me else "",
+        "isWritablePrimary": member.is_writable,
+        "secondary": member.server_type_name == "RSSecondary",
+        "topologyVersion": member.topology_version or {},
+    }
 
 
 def _has_responded(member: ServerDescription) -> bool:

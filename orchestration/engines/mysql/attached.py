@@ -15,6 +15,7 @@ from orchestration.engines.base.journal import recorded_settings
 from orchestration.engines.base.record import Record
 from orchestration.engines.base.released_journal import key_in_use
 from orchestration.engines.interface.managers import service_named
+from orchestration.engines.interface.server import Role, Server, is_same_process
 from orchestration.engines.interface.status import Quorum
 from orchestration.engines.mysql import MARIADB, MYSQL, record, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
@@ -28,8 +29,8 @@ from orchestration.engines.mysql.queries import (
     with_mariadb_names,
 )
 from orchestration.engines.mysql.revealed import reveal
+from orchestration.engines.mysql.server import IDENTITY, server_from
 from orchestration.errors import ClusterError
-from orchestration.load.contract.mysql.url import server_of
 from orchestration.text import series
 
 if TYPE_CHECKING:
@@ -87,9 +88,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             raise ClusterError(
                 f"None of the listed servers is a reachable {noun}. {' '.join(reasons.values())}"
             )
-        # The address and --follower can spell the URL of one server differently.
-        servers = {(s.host, s.port, s.socket) for s in map(server_of, primaries)}
-        if len(servers) > 1:
+        first, *others = map(self.server_at, primaries)
+        if not all(is_same_process(first, other) for other in others):
             raise ClusterError(
                 f"Several of the listed servers accept writes and are not seen to replicate: "
                 f"{series(primaries)}. Pass the URL of the {noun} alone."
@@ -106,12 +106,12 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def _why_not_primary(self, url: str) -> str:
         try:
             status = self._visible_replication(url)
-            ((read_only,),) = self._ask(url, "SELECT @@read_only")
+            role = self.server_at(url).role
         except ClusterError as problem:
             return f"{str(problem).rstrip('.')}."
         if status and _is_replicating(status):
             return f"{url} is a replica."
-        return "" if read_only in {0, "OFF"} else f"{url} is read-only."
+        return f"{url} is read-only." if role is Role.FOLLOWER else ""
 
     def _visible_replication(self, url: str) -> dict[str, Any] | None:
         """As `_replication`, but None without the privilege. It works before `identify`."""
@@ -128,12 +128,29 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
-        addresses = self.location.follower_urls
-        urls = [url_of(resolve_replica(url, self._address), url) for url in addresses]
+        """The servers of ``--follower``, or else the replicas that the address lists."""
+        urls = self._named_followers()
+        if not urls and len(self._address.servers) > 1:
+            with suppress(ClusterError):  # without a primary, no server is known to follow
+                urls = [url for url in self._listed_followers if url != self.leader_url]
         return {url: url for url in urls}
 
-    def server_id(self, url: str) -> object:
-        return self._ask(url, record.SERVER_ID)
+    def _named_followers(self) -> list[str]:
+        addresses = self.location.follower_urls
+        return [url_of(resolve_replica(url, self._address), url) for url in addresses]
+
+    @cached_property
+    def _listed_followers(self) -> list[str]:
+        """An application's address can also list servers that are down, or that lag by design."""
+        urls = []
+        for url in self.distinct_followers(server.url for server in self._address.servers):
+            status = self._visible_replication(url) or {}
+            if self._ask(url, ACKNOWLEDGES) and not status.get("SQL_Delay"):
+                urls.append(url)
+        return urls
+
+    def server_at(self, url: str) -> Server:
+        return server_from(self._ask(url, IDENTITY)[0])
 
     def _describe_connection(self) -> list[str]:
         address = self._address
@@ -338,7 +355,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     def _known_urls(self) -> list[str]:
         """A record's address is never used, because that server would receive the password."""
-        urls = [*(server.url for server in self._address.servers), *self.follower_urls]
+        urls = [*(server.url for server in self._address.servers), *self._named_followers()]
         return [*dict.fromkeys(urls)]
 
     def restore(self, setting: Mapping[str, str]) -> None:

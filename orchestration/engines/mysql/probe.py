@@ -28,6 +28,7 @@ from orchestration.engines.interface.probe import (
     Symptom,
     first_session,
 )
+from orchestration.engines.interface.server import Role
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import resolve
 from orchestration.engines.mysql.dialect import dialect_seen
@@ -37,6 +38,7 @@ from orchestration.engines.mysql.revealed import (
     other_replication,
     reveal,
 )
+from orchestration.engines.mysql.server import IDENTITY, server_from
 from orchestration.errors import UsageError
 from orchestration.load.contract.mysql.connector import (
     GOING_AWAY,
@@ -48,8 +50,6 @@ from orchestration.load.contract.mysql.url import database_of
 
 Rows = list[tuple[Any, ...]]
 
-# super_read_only implies read_only. A replica on shared storage may set only innodb_read_only.
-_IDENTITY: Final = "SELECT @@hostname, @@port, @@server_id, @@read_only, @@innodb_read_only"
 # These need no privilege. Since version 8.0, MySQL has only the one for semi-synchronous replicas.
 _REPLICA_COUNTERS: Final = (
     "GLOBAL STATUS WHERE Variable_name RLIKE '^Slaves?_running|semi_sync_(slave|replica)_status' "
@@ -189,11 +189,10 @@ class MysqlSession:
         return rows
 
     def _identify(self) -> None:
-        ((host, port, server_id, *read_only),) = self._execute(_IDENTITY)
-        self.server = f"{host}:{port}, server_id {server_id}"
+        self.identity = server_from(self._execute(IDENTITY)[0])
         # The server itself would let an administrator write, and so diverge from its primary.
-        if self.avoids_read_only and set(read_only) - {0, "OFF"}:
-            detail = f"the server ({self.server}) is read-only"
+        if self.avoids_read_only and self.identity.role is Role.FOLLOWER:
+            detail = f"the server ({self.identity.name}) is read-only"
             raise ProbeError(Symptom.READ_ONLY, detail, is_definite=True)
 
     def _execute(self, statement: str, *, commits: bool = False) -> Rows:

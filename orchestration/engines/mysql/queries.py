@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 READ_TIMEOUT_S = 5
 # A lock wait ends before the client's timeout, so that an abandoned statement cannot run later.
 # A server's limit on the rows of a SELECT would make keys appear to be missing.
-SESSION_SETTINGS = f"SET lock_wait_timeout = 3, sql_select_limit = {2**64 - 1}"
+# A session is idle during a trial, so it gets the default limit for that.
+SESSION_SETTINGS = (
+    f"SET lock_wait_timeout = 3, sql_select_limit = {2**64 - 1}, wait_timeout = 28800"
+)
 PARSE_ERROR = 1_064
 # ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
 DENIED = frozenset({1044, 1142, 1227})

@@ -6,12 +6,14 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.record import Record
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.server import Role, Server, is_same_process
 from orchestration.engines.interface.status import FollowerPosition, Leftover, Positions, Quorum
 from orchestration.engines.postgres import pending, record, restoring, safety
 from orchestration.engines.postgres.address import (
@@ -29,6 +31,7 @@ from orchestration.engines.postgres.queries import (
 )
 from orchestration.engines.postgres.restoring import MARK
 from orchestration.engines.postgres.revealed import WAL_POSITIONS, reveal
+from orchestration.engines.postgres.server import IDENTITY, server_from
 from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
@@ -49,7 +52,6 @@ if TYPE_CHECKING:
     from orchestration.engines.interface.revealed import Revealed
 
 
-ROLE = "SELECT pg_is_in_recovery(), extract(epoch FROM pg_postmaster_start_time())"
 IS_PRIMARY_WITH_SCHEMA = (
     "SELECT NOT pg_is_in_recovery() AND to_regnamespace('quorumeter') IS NOT NULL"
 )
@@ -133,8 +135,6 @@ FLUSH_TIMEOUT_S = 1.0
 CURRENT_POSITION = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
 # Our own statements wait for no standby, and for a lock 3 s at most.
 SHORT_WAITS = "SET synchronous_commit = local; SET lock_timeout = '3s'"
-# A standby cannot run serializable transactions.
-READ_COMMITTED = "SET default_transaction_isolation = 'read committed'"
 # A commit that waits for a standby outlives its client, and keeps the table locked.
 # Only writers take this lock; others, such as pg_dump, are left alone.
 END_WRITES = """
@@ -189,7 +189,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     restore_condition = (
         "unless you have set k with ALTER SYSTEM since. The reload activates all pending edits"
     )
-    opening = f"{SHORT_WAITS}; {READ_COMMITTED}"
+    opening = SHORT_WAITS
     silence_limit_s = apply_timeout_s = SILENCE_LIMIT_S
     _has_local_commits = _awaits_reload = False
 
@@ -209,43 +209,42 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             if host_and_port(url) != host_and_port(self.leader_url)
         }
 
-    def server_id(self, url: str) -> object:
-        return self._ask(url, ROLE)
+    def server_at(self, url: str) -> Server:
+        return server_from(self._ask(url, f"SELECT {IDENTITY}")[0])
 
     def _find_primary(self, urls: Sequence[str]) -> str:
         """Ask all servers, since libpq would take the first primary and miss a second one."""
-        started_at: dict[str, object] = {}
+        primaries: dict[str, Server] = {}
         problems: dict[str, ClusterError] = {}
 
         def ask(url: str) -> None:
             try:
-                ((is_standby, start_time),) = self._ask(url, ROLE)
+                server = self.server_at(url)
             except ClusterError as problem:
                 problems[url] = problem
                 return
             finally:
                 self._forget(url)
-            if is_standby:
+            if server.role is Role.FOLLOWER:
                 problems[url] = RefusedError(f"{url} is a standby.")
             else:
-                started_at[url] = start_time
+                primaries[url] = server
 
         with ThreadPoolExecutor(min(len(urls), PARALLEL_CONNECTIONS)) as pool:
             list(pool.map(ask, urls))
-        # The start time tells two servers from two names of one server.
-        if len(set(started_at.values())) > 1:
+        if not all(is_same_process(*pair) for pair in pairwise(primaries.values())):
             raise ClusterError(
-                f"The address has more than one primary: {series(sorted(started_at))}. List only "
+                f"The address has more than one primary: {series(sorted(primaries))}. List only "
                 "the servers of one cluster, or name the primary alone."
             )
-        if not started_at:
+        if not primaries:
             reasons = (str(problems[url]).partition("\n")[0] for url in urls)
             has_answered = all(isinstance(problem, RefusedError) for problem in problems.values())
             raise (RefusedError if has_answered else ClusterError)(
                 "Cannot find a primary among the hosts of the address. Add the primary's host, or "
                 "resolve the problem with it:\n" + "\n".join(f"- {reason}" for reason in reasons)
             )
-        return min(started_at)
+        return min(primaries)
 
     def has_place(self) -> bool:
         return bool(self._ask(self.leader_url, "SELECT to_regnamespace('quorumeter')")[0][0])
@@ -549,7 +548,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         if len(urls := self._known_urls()) == 1:
             return
         with suppress(ClusterError):
-            if not self._ask_leader(ROLE)[0][0]:
+            if self.server_at(self.leader_url).role is Role.LEADER:
                 return
         with suppress(ClusterError):  # k can be restored on a standby too
             self.leader_url = self._find_primary(urls)
@@ -596,7 +595,9 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         for url in self._known_urls():
             with suppress(ClusterError):
                 value, _ = restoring.value_in_force(partial(self._ask, url))
-                is_demoted = _address(url) == stored.server and self._ask(url, ROLE)[0][0]
+                is_demoted = (
+                    _address(url) == stored.server and self.server_at(url).role is Role.FOLLOWER
+                )
                 if is_demoted or restoring.is_marked(value):
                     return url
         raise self.former_leader_error(stored)

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 import psycopg
-from psycopg.conninfo import conninfo_attempts, conninfo_to_dict
+from psycopg.conninfo import conninfo_attempts, conninfo_to_dict, make_conninfo
 from psycopg.pq import ExecStatus
 
 from orchestration.engines.interface.address import join_host
@@ -36,17 +36,12 @@ from orchestration.engines.postgres.address import (
     server_urls,
     with_environment,
 )
+from orchestration.engines.postgres.connection import READ_COMMITTED, open_session
 from orchestration.engines.postgres.restoring import statements_to_drop
 from orchestration.engines.postgres.revealed import reveal
-from orchestration.load.contract.postgres import APPLICATION, GOING_AWAY, is_canceled_wait
+from orchestration.engines.postgres.server import POOLED_IDENTITY, server_from
+from orchestration.load.contract.postgres import GOING_AWAY, is_canceled_wait
 
-# Behind local poolers all servers have the same address, so the start time tells them apart.
-_SERVER: Final = (
-    "format('%s:%s started %s UTC', coalesce(host(inet_server_addr()), 'socket'), "
-    "current_setting('port'), "
-    "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.MS'))"
-)
-_UPTIME_S: Final = "extract(epoch FROM now() - pg_postmaster_start_time())"
 # Pgpool-II would otherwise send a writer's SELECT to a standby.
 _TO_PRIMARY: Final = "/*NO LOAD BALANCE*/ "
 # Only a warning shows that a commit's wait was canceled. The setting ends with the transaction, but
@@ -63,6 +58,8 @@ _MAX_UNANSWERED: Final = 8
 _ASK_AGAIN_S: Final = 1.0
 _UNDEFINED_TABLE: Final = "42P01"
 _READ_ONLY_TRANSACTION: Final = "25006"
+# How a standby rejects a serializable transaction, and a serialization failure.
+_OF_ISOLATION: Final = frozenset({"0A000", "40001"})
 # libpq gives a failed login no SQLSTATE, and PgBouncer gives all its errors the same one.
 _SYMPTOMS: Final = {
     r"timeout|timed out": Symptom.TIMED_OUT,
@@ -93,20 +90,20 @@ class PostgresSession:
         host = parameters.get("host") or parameters.get("hostaddr") or "default socket"
         self._table, self._address = table, join_host(host, parameters.get("port"))
         self._canceled_waits, self._prefix = 0, _TO_PRIMARY if for_writes else ""
-        parameters = {"fallback_application_name": APPLICATION, **parameters}
-        parameters["password"] = secret or None
+        self._isolation = ""
         try:
-            self._client = psycopg.connect(**parameters)
+            self._client = open_session(make_conninfo(**parameters), secret)
         except (psycopg.Error, OSError, UnicodeError) as error:
             raise self._failure(error, is_definite=True) from error
         self._client.add_notice_handler(self._note)
         try:
-            self.server, read_only, self.uptime_s = self._identify(
+            *identity, read_only, self.schema = self._identify(
                 asked_s, parameters["connect_timeout"]
             )
         except ProbeError:
             self.close()
             raise
+        self.identity = server_from(identity)
         if read_only == "on" and not accepts_read_only:
             self.close()
             raise self._failure("the server is read-only", Symptom.READ_ONLY, is_definite=True)
@@ -118,7 +115,10 @@ class PostgresSession:
         if len(earlier_s) == _MAX_UNANSWERED and now_s - earlier_s[-1] < _ASK_AGAIN_S:
             raise self._failure("logins succeed, but queries get no response", Symptom.TIMED_OUT)
         asked_s.append(now_s)
-        query = f"SELECT {_SERVER}, current_setting('transaction_read_only'), {_UPTIME_S}"
+        query = (
+            f"SELECT {POOLED_IDENTITY}, current_setting('transaction_read_only'), "
+            "quote_ident(current_schema())"
+        )
         try:
             row = self._query(query, timeout_s)
         except ProbeError as error:
@@ -136,15 +136,14 @@ class PostgresSession:
         durability = f"synchronous_commit = {level}, synchronous_standby_names = '{standbys}'"
         waits = bool(standbys) and level not in {"off", "local"}
         revealed = reveal(self._query, standbys, level)
+        replication = None if POSTGRES.hidden_quorum(revealed) else self._replication(waits=waits)
         return ServerInfo(
             POSTGRES.name,
             f"PostgreSQL {version.split()[0]}",
             durability,
             database,
             caveat=f"The drill uses the schema {schema}.",
-            replication=None
-            if POSTGRES.hidden_quorum(revealed)
-            else self._replication(waits=waits),
+            replication=replication,
             revealed=revealed,
         )
 
@@ -181,10 +180,12 @@ class PostgresSession:
     def write(self, number: int) -> None:
         canceled_waits = self._canceled_waits
         # A pooler can send each transaction of one connection to another server.
-        self.server, _ = self._query(
+        *identity, _ = self._query(
             f"INSERT INTO {self._table} VALUES ({number}) "  # noqa: S608 - our own name
-            f"ON CONFLICT (n) DO UPDATE SET n = excluded.n RETURNING {_SERVER}, {_SHOW_WARNINGS}"
+            "ON CONFLICT (n) DO UPDATE SET n = excluded.n "
+            f"RETURNING {POOLED_IDENTITY}, {_SHOW_WARNINGS}"
         )
+        self.identity = server_from(identity)
         if self._canceled_waits > canceled_waits:
             raise self._failure("the wait for synchronous standbys was canceled", Symptom.TIMED_OUT)
 
@@ -217,7 +218,7 @@ class PostgresSession:
         try:
             with selectors.DefaultSelector() as selector:
                 selector.register(connection.socket, selectors.EVENT_READ)
-                connection.send_query((self._prefix + statement).encode())
+                connection.send_query((self._prefix + self._isolation + statement).encode())
                 while True:
                     if connection.is_busy():
                         if not selector.select(deadline_s - time.monotonic()):
@@ -234,6 +235,10 @@ class PostgresSession:
             # A server or a pooler that ends a session first says why.
             raise self._failure(reported or error, fallback=Symptom.REFUSED) from error
         if reported is not None:
+            if reported.sqlstate in _OF_ISOLATION and not self._isolation:
+                # Not sooner, because Pgpool-II sends a query with two statements to the primary.
+                self._isolation = READ_COMMITTED
+                return self._query(statement, timeout_s)
             raise self._statement_failure(reported)
         return [(value or b"").decode(errors="replace") for value in row]
 
@@ -257,13 +262,17 @@ class PostgresSession:
         return ProbeError(next(symptoms, fallback), detail, is_definite=is_definite)
 
 
+def _removal_of(table: str) -> str:
+    return "; ".join(statements_to_drop(table)) + ";"
+
+
 class PostgresProbe(Probe):
     bytes_per_write = 60
 
     def __init__(self, url: str, secret: str, table: str) -> None:
         super().__init__(url, secret, table)
         self.place = f"the table {table} in database {conninfo_to_dict(url).get('dbname')}"
-        self.by_hand = "; ".join(statements_to_drop(table)) + ";"
+        self.by_hand = _removal_of(table)
         self._asked_s = defaultdict[str, deque[float]](partial(deque, maxlen=_MAX_UNANSWERED))
         # The session tests for itself whether a server is read-only. libpq would trust what a
         # pooler remembers from before the failover.
@@ -296,7 +305,9 @@ class PostgresProbe(Probe):
     ) -> Session:
         log_in = partial(self._log_in, for_writes=for_writes, is_measured=is_measured)
         session = first_session((partial(log_in, server) for server in servers), self.skipped)
-        self.uptimes[session.server] = session.server.split()[0], float(session.uptime_s)
+        # An administrator's search_path may lack the schema. The name also goes into a literal.
+        if for_writes and session.schema and "'" not in session.schema:
+            self.by_hand = _removal_of(f"{session.schema}.{self.table}")
         return session
 
     def connect_as_application(self) -> Session:

@@ -19,7 +19,7 @@ from orchestration.engines.interface.status import FollowerPosition, Positions, 
 from orchestration.engines.postgres.address import host_and_port
 from orchestration.engines.postgres.syntax import STANDBY_NAMES, listed_names, literal, quorum_of
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.load.contract.postgres import FREE_CONNECTIONS, connection_defaults, refusal
+from orchestration.load.contract.postgres import FREE_CONNECTIONS, refusal
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -189,14 +189,14 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         self.refuse_if_frozen(url)
         import psycopg  # noqa: PLC0415 - slow to import
 
+        from orchestration.engines.postgres.connection import open_session  # noqa: PLC0415
+
         try:
             connection = self._connections.get(url)
             if connection is None or connection.closed:
-                connection = self._connections[url] = _connect(
-                    url, self.secret, self.silence_limit_s
+                connection = self._connections[url] = open_session(
+                    url, self.secret, self.silence_limit_s, self.opening
                 )
-                if self.opening and _is_direct(connection):
-                    connection.execute(self.opening)
             results = connection.execute(query, values or None).results()
             return [
                 row for rows in results if rows.description is not None for row in rows.fetchall()
@@ -206,34 +206,14 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             raise error_of(url, problem) from problem
 
 
-def _is_direct(connection: psycopg.Connection[Any]) -> bool:
-    """A pooler would hand our session, with its settings, to the user's application."""
-    # A standby rejects every query of a serializable transaction, which can be the default.
-    query = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT pg_backend_pid()"
-    cursor = connection.execute(query)
-    cursor.nextset()
-    return bool(cursor.fetchone() == (connection.info.backend_pid,))
-
-
-def _connect(
-    url: str, secret: str, silence_limit_s: float = SILENCE_LIMIT_S
-) -> psycopg.Connection[Any]:
-    import psycopg.conninfo  # noqa: PLC0415 - slow to import
-
-    from orchestration.engines.postgres.connection import Connection  # noqa: PLC0415 - as above
-
-    defaults = connection_defaults(psycopg.conninfo.conninfo_to_dict(url))
-    connection = Connection.connect(url, password=secret or None, autocommit=True, **defaults)
-    connection.silence_limit_s = silence_limit_s
-    return connection
-
-
 def free_connections(url: str, secret: str) -> int:
     """How many more connections the server accepts from ordinary users."""
     import psycopg  # noqa: PLC0415 - slow to import
 
+    from orchestration.engines.postgres.connection import open_session  # noqa: PLC0415
+
     try:
-        with _connect(url, secret) as connection:
+        with open_session(url, secret, SILENCE_LIMIT_S) as connection:
             (free,) = connection.execute(FREE_CONNECTIONS).fetchone() or (0,)
     except psycopg.Error as problem:
         raise error_of(url, problem) from problem

@@ -38,6 +38,7 @@ from orchestration.engines.valkey.client import ask, parse_info
 from orchestration.engines.valkey.revealed import reveal
 from orchestration.engines.valkey.safety import why_unsafe
 from orchestration.engines.valkey.sentinel import find_primary
+from orchestration.engines.valkey.server import server_from
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from orchestration.engines.interface.context import ClusterContext
     from orchestration.engines.interface.engine import Engine
     from orchestration.engines.interface.revealed import Revealed
+    from orchestration.engines.interface.server import Server
     from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.engines.interface.status import ClusterInfo, Promotion
 
@@ -262,8 +264,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
     def place(self) -> str:
         return f"the keys with the prefix {PREFIX} in database {_database_of(self.leader_url)}"
 
-    def server_id(self, url: str) -> object:
-        return self._info(url).get("run_id", url)
+    def server_at(self, url: str) -> Server:
+        return server_from(self._info(url), url)
 
     def has_place(self) -> bool:
         return any(self._scan(self.leader_url))

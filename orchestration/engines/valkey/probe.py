@@ -21,6 +21,7 @@ from orchestration.engines.interface.probe import (
     Symptom,
     first_session,
 )
+from orchestration.engines.interface.server import Role, Server
 from orchestration.engines.valkey import REDIS, VALKEY, safety
 from orchestration.engines.valkey.address import Address, SentinelAddress, check_login, tls_of
 from orchestration.engines.valkey.client import (
@@ -34,6 +35,7 @@ from orchestration.engines.valkey.client import (
 from orchestration.engines.valkey.privileges import grant_for_drills
 from orchestration.engines.valkey.revealed import reveal
 from orchestration.engines.valkey.sentinel import ask_sentinel
+from orchestration.engines.valkey.server import server_from
 from orchestration.errors import ClusterError
 from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
 
@@ -55,7 +57,7 @@ class ValkeySession:
     def __init__(self, connection: Any, address: Address, key: str) -> None:
         self._connection, self._address, self._key = connection, address, key
         self.info: dict[str, str] = {}
-        self.server = ""
+        self.identity = Server()
         self.timeout_s: float = RESPONSE_TIMEOUT_S
 
     def log_in(self, *, for_writes: bool) -> None:
@@ -63,15 +65,12 @@ class ValkeySession:
         with self._translating(is_definite=True):
             self._connection.connect()
             self.info = info = self._identify()
-        # If possible, the name does not come from the address, which may lead to several servers.
-        self.server = info.get("laddr", where)
-        if "run_id" in info:
-            self.server = f"run ID {info['run_id'][:8]} on port {info.get('tcp_port', 'unknown')}"
+        self.identity = server_from(info, where)
         mode = info.get("server_mode") or info.get("redis_mode", "")
         if problem := _UNSUPPORTED_MODES.get(mode):
             raise ProbeError(Symptom.ERROR, f"{where} {problem}", is_definite=True)
         # A replica can be configured to accept writes, but it does not pass them on.
-        if for_writes and info.get("role") in {"slave", "replica"}:
+        if for_writes and self.identity.role is Role.FOLLOWER:
             raise ProbeError(Symptom.READ_ONLY, f"{where} is a replica", is_definite=True)
 
     def _identify(self) -> dict[str, str]:
@@ -189,7 +188,7 @@ class ValkeySession:
             if error.status_code == "NOPERM":
                 detail += f". {grant_for_drills(self._address)}"
             # With TLS 1.3, a server that requires a certificate may just close the connection.
-            is_closed = isinstance(error.__cause__, _CLOSED) and not self.server
+            is_closed = isinstance(error.__cause__, _CLOSED) and not self.info
             if (
                 is_closed
                 and self._connection.tls
@@ -212,6 +211,8 @@ class ValkeyProbe(Probe):
         self._timed_out_at_s: dict[tuple[str, int], float] = {}
         self.place = f"the key {table} in database {self._address.database or 0}"
         self.by_hand = f"DEL {table}"
+        if self._address.database not in {"", "0"}:
+            self.by_hand = f"SELECT {self._address.database}\n  {self.by_hand}"
 
     def connect(self, *, for_writes: bool) -> ValkeySession:
         servers, sentinels = self._address.servers, self._address.sentinels
@@ -273,10 +274,6 @@ class ValkeyProbe(Probe):
         except ProbeError:
             session.close()
             raise
-        self.addresses.setdefault(session.server, join_host(*server))
-        if uptime := session.info.get("uptime_in_seconds"):
-            # The server subtracts whole seconds, so its result can be up to 1 s too high.
-            self.uptimes[session.server] = session.info.get("tcp_port", ""), max(int(uptime) - 1, 0)
         return session
 
 

@@ -44,7 +44,7 @@ def drill_keys(cluster, url):
 def leader_of(probe):
     with closing(probe.connect(for_writes=True)) as session:
         session.write(0)
-        return session.server
+        return session.identity.name
 
 
 def test_keys_are_read_and_removed_without_touching_others(make_cluster, monkeypatch):
@@ -57,7 +57,7 @@ def test_keys_are_read_and_removed_without_touching_others(make_cluster, monkeyp
     numbers, url = {*range(0, 450, 3)}, cluster.followers[0].url
     probe = KvProbe(url, TOKEN, TABLE)
     with closing(probe.connect(for_writes=True)) as session:
-        assert session.server == "leader of epoch 1"
+        assert session.identity.name == "leader of epoch 1"
         assert session.describe().durability == "k=1, acknowledged from memory"
         assert session.describe().replication == "synchronous"
         assert session.describe().revealed.quorum == 1
@@ -66,7 +66,7 @@ def test_keys_are_read_and_removed_without_touching_others(make_cluster, monkeyp
             session.write(number)
         assert (session.read(3, 9), session.read(0, 500)) == ({3, 6}, numbers)
         with closing(probe.connect(for_writes=False)) as reader:
-            assert (reader.server, reader.read(1, 10_000)) == ("follower1", numbers - {0})
+            assert (reader.identity.name, reader.read(1, 10_000)) == ("follower1", numbers - {0})
             assert failure_of(reader.write, 1) == (Symptom.READ_ONLY, True)
     with closing(probe.connect(for_writes=True)) as session:
         session.drop()
@@ -112,6 +112,21 @@ def test_command_for_manual_removal_works(token, make_cluster, require_program, 
     subprocess.run(["sh", "-c", by_hand], check=True)
     keys = (f"{TABLE}:0", f"{TABLE}:12", "other")
     assert [cluster.get(key).status_code for key in keys] == [404, 404, 200]
+
+
+def test_manual_removal_works_from_a_followers_url_and_after_a_failover(
+    make_cluster, require_program, monkeypatch
+):
+    require_program("curl")
+    monkeypatch.setenv("NO_PROXY", "*")
+    cluster = make_cluster(2, 1)
+    cluster.wait_connected()
+    probe = KvProbe(cluster.followers[0].url, "", TABLE)
+    leader_of(probe)
+    promote(cluster, "follower2")
+    assert drill_keys(cluster, cluster.followers[1].url)
+    subprocess.run(["sh", "-c", probe.by_hand], check=True)
+    assert not drill_keys(cluster, cluster.followers[1].url)
 
 
 def test_probe_leaves_an_isolated_leader_that_still_accepts_writes(make_cluster):

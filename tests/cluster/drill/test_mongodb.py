@@ -173,7 +173,7 @@ def test_privileges_on_the_collection_alone_are_enough(members):
             session.write(number)
         session.create()
         assert session.read(0, 199) == {0, *range(5, 199)}
-        assert session.server == members.primary
+        assert session.identity.name == members.primary
         session.drop()
         session.drop()
     assert probe.table not in members.collections()
@@ -289,7 +289,7 @@ def test_srv_name_implies_tls_and_its_certificate_is_verified(members, monkeypat
     monkeypatch.setattr(dns_resolver, "resolve", lambda _name, kind, **_: records[kind])
     address = f"mongodb+srv://app@{name}/shop"
     with session_at(f"{address}?tlsCAFile={members.certificates.ca}") as session:
-        assert session.server == members.primary
+        assert session.identity.name == members.primary
     error = login_error(address)
     assert error.symptom is Symptom.ERROR
     assert re.search("CERTIFICATE_VERIFY_FAILED.* pass the CA", str(error))
@@ -333,7 +333,7 @@ def test_secondaries_are_read_only_and_a_load_balancer_does_not_hide_the_new_pri
         balanced = members.address("maxIdleTimeMS=1", hosts=f"{HOST}:{proxy.port}")
         with session_at(balanced) as reconnecting, session_at(members.address()) as pooled:
             assert "only the URL's host is used" in reconnecting.describe().durability
-            assert reconnecting.server == old_primary
+            assert reconnecting.identity.name == old_primary
             with members.without_primary():
                 error = error_of(pooled.write, 1)
                 assert (error.symptom, error.is_definite) == (Symptom.READ_ONLY, True)
@@ -342,7 +342,7 @@ def test_secondaries_are_read_only_and_a_load_balancer_does_not_hide_the_new_pri
                 assert login_error(one_down).symptom is Symptom.REFUSED
             proxy.switch_to(ports[members.primary], closes_connections=False)
             reconnecting.write(1)
-            assert reconnecting.server == members.primary != old_primary
+            assert reconnecting.identity.name == members.primary != old_primary
             reconnecting.drop()
 
 

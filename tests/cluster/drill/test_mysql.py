@@ -236,7 +236,7 @@ def test_check_avoids_a_read_only_server_even_as_an_administrator(shared, engine
         for failure in (failure_of(session.write, 1), failure_of(probe.connect, for_writes=True)):
             assert (failure.symptom, failure.is_definite) == (Symptom.READ_ONLY, True)
         with closing(probe.connect(for_writes=False)) as reader:
-            assert (reader.server, reader.read(0, 2)) == (session.server, set())
+            assert (reader.identity.name, reader.read(0, 2)) == (session.identity.name, set())
 
 
 def test_server_decides_whether_a_measured_write_ignores_read_only(servers):
@@ -257,7 +257,7 @@ def test_reader_of_a_replication_url_uses_a_replica(servers):
     url = f"jdbc:mysql:replication://{hosts}/shop?user=app"
     probe = probe_class(servers.cluster.engine)(url, SECRET, new_table_name())
     with closing(probe.connect(for_writes=False)) as session:
-        assert f":{servers.ports[REPLICA]}," in session.server
+        assert f":{servers.ports[REPLICA]}," in session.identity.name
 
 
 def test_only_a_reader_sends_queries_that_a_proxy_could_route_to_a_replica(servers):
@@ -303,7 +303,7 @@ def test_host_list_skips_servers_that_are_down_or_read_only(servers):
     probe = servers.probe(ports=ports)
     for for_writes, port in ((True, servers.ports[PRIMARY]), (False, servers.ports[REPLICA])):
         with closing(probe.connect(for_writes=for_writes)) as session:
-            assert f":{port}, server_id" in session.server
+            assert f":{port}, server_id" in session.identity.name
     failure = failure_of(servers.probe(ports=ports[:2]).connect, for_writes=True)
     assert failure.symptom is Symptom.REFUSED
     assert re.search(f"{ports[0]}: .*refused.*; .*{ports[1]}.* is read-only", str(failure))

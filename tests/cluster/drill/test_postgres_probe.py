@@ -37,7 +37,7 @@ from tests.cluster.drill.proxies import (
     running_pgpool,
 )
 from tests.cluster.drill.stock_postgres import running_chain
-from tests.orchestration.clusters import described
+from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.runbooks import stock
 
 SECRET = "hush-4711-hush"
@@ -136,6 +136,44 @@ def test_role_without_privileges_learns_the_cluster_and_its_quorum(servers):
             servers.set_quorum(0)
 
 
+@pytest.fixture
+def strict_url(servers):
+    """Returns URLs of a role that has its own schema, a timeout and serializable transactions."""
+    name = f"strict_{secrets.token_hex(4)}"
+    servers.sql(
+        f"CREATE USER {name} PASSWORD '{SECRET}'; CREATE SCHEMA AUTHORIZATION {name}; "
+        f"ALTER USER {name} SET default_transaction_isolation = serializable; "
+        f"ALTER USER {name} SET idle_session_timeout = '10min'"
+    )
+    has_role = f"SELECT to_regrole('{name}')"
+    wait_for(lambda: servers._ask(servers.nodes[1].url, has_role) != [(None,)], "replication")
+    return lambda port: url_of(port, user=name)
+
+
+def test_serializable_standby_is_read_without_changing_the_session(servers, strict_url):
+    url = strict_url(servers.standby)
+    assert login_failure(url)[0] is Symptom.READ_ONLY
+    with closing(probe_at(url).connect(for_writes=False)) as session:
+        assert session.identity.role == "follower"
+        assert session._query("SHOW default_transaction_isolation") == ["serializable"]
+
+
+def test_session_of_a_sweep_is_pinned(servers, strict_url):
+    url = strict_url(servers.standby)
+    cluster = cluster_of("postgres", url=strict_url(servers.primary), secret=SECRET)
+    assert cluster.distinct_followers([cluster.leader_url, url, f"{url}?sslmode=disable"]) == [url]
+    assert cluster._ask(url, "SHOW idle_session_timeout") == [("0",)]
+    cluster.disconnect()
+
+
+def test_manual_removal_works_with_another_search_path(servers, strict_url):
+    probe = probe_at(strict_url(servers.primary))
+    with session_with_table(probe) as session:
+        servers.sql(probe.by_hand)
+        with pytest.raises(MissingTableError):
+            session.read(0, 1)
+
+
 def test_description_survives_a_revoked_privilege(servers):
     servers.sql("REVOKE EXECUTE ON FUNCTION pg_control_system() FROM PUBLIC")
     try:
@@ -163,7 +201,9 @@ def test_table_keeps_numbers_from_creation_to_removal(servers):
             session.write(number)
         session.create()
         assert session.read(3, 9) == {3, 4}
-        assert re.fullmatch(rf"{HOST}:{servers.primary} started [\d :.-]{{23}} UTC", session.server)
+        assert re.fullmatch(
+            rf"{HOST}:{servers.primary} started [\d :.-]{{23}} UTC", session.identity.name
+        )
         assert session.describe().durability.endswith("synchronous_standby_names = ''")
         for _ in range(2):
             session.drop()
@@ -240,14 +280,14 @@ def test_reader_chooses_among_its_hosts_as_the_address_says(servers):
         query = f"?target_session_attrs={wanted}"
         probe = probe_at(url_of(servers.primary, servers.standby, query=query))
         with closing(probe.connect(for_writes=False)) as session:
-            assert session.server.startswith(f"{HOST}:{port} ")
+            assert session.identity.name.startswith(f"{HOST}:{port} ")
 
 
 def ports_reached(probe, *, for_writes):
     ports = set()
     for _ in range(24):
         with closing(probe.connect(for_writes=for_writes)) as session:
-            ports.add(int(re.search(r":(\d+) ", session.server)[1]))
+            ports.add(int(re.search(r":(\d+) ", session.identity.name)[1]))
     return ports
 
 
@@ -305,7 +345,7 @@ def test_next_address_of_a_name_is_tried_after_a_standby(servers, require_progra
         probe = probe_at(url_of(proxy.port, host="db.invalid", query="?sslmode=disable"))
         for _ in range(2):
             with closing(probe.connect(for_writes=True)) as session:
-                assert session.server.startswith(f"{HOST}:{servers.primary} ")
+                assert session.identity.name.startswith(f"{HOST}:{servers.primary} ")
 
 
 # --- privileges -----------------------------------------------------------------------------------
@@ -456,7 +496,7 @@ def test_open_connection_follows_the_pooler_to_another_server(
         probe = probe_at(url)
         with session_with_table(probe) as session:
             session.write(1)
-            assert session.server.startswith(f"{HOST}:{servers.primary} ")
+            assert session.identity.name.startswith(f"{HOST}:{servers.primary} ")
             query = f"SELECT to_regclass('{probe.table}')"
             wait_for(lambda: servers._ask(servers.nodes[1].url, query)[0][0], "the standby")
             switch_to(servers.standby)

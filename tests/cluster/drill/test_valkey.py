@@ -21,6 +21,7 @@ from tests.cluster.drill.drills import running_drill, wait_for
 from tests.cluster.drill.stock_postgres import Forwarder
 from tests.cluster.drill.stock_valkey import TABLE, Servers
 from tests.orchestration.clusters import cluster_of
+from tests.orchestration.engines.runbooks.stock import run_client
 
 SECRET = "secret-of-the-app"
 # In the configuration file, because a restart would undo ACL SETUSER.
@@ -341,12 +342,22 @@ def test_servers_and_their_roles_are_told_apart_with_any_privileges(servers, pri
     writer = servers.session(f"redis://app@{primary.address}", SECRET)
     url = f"redis://app@{replica.address}"
     assert failure_of(servers.session, url, SECRET)[:2] == (Symptom.READ_ONLY, True)
-    assert servers.session(url, SECRET, for_writes=False).server != writer.server
+    assert servers.session(url, SECRET, for_writes=False).identity.name != writer.identity.name
     by_another_name = servers.session(f"redis://app@127.1:{primary.port}", SECRET)
     engine, version, durability, *_ = writer.describe()
     assert (engine, version) == ("valkey", f"Valkey {primary.info()['valkey_version']}")
-    assert (by_another_name.server == writer.server) == bool(privileges)
+    assert (by_another_name.identity.name == writer.identity.name) == bool(privileges)
     assert ("cannot be told apart" in durability) == (not privileges)
+
+
+def test_manual_removal_selects_the_database(servers, require_program):
+    server = servers.start()
+    url = f"{server.url}/3"
+    session = servers.session(url)
+    session.write(1)
+    client = [require_program("valkey-cli", "redis-cli"), "-h", HOST, "-p", str(server.port)]
+    run_client(client, ValkeyProbe(url, "", TABLE).by_hand)
+    assert not session.read(0, 8)
 
 
 def test_failed_login_has_its_reason(servers):
@@ -397,7 +408,7 @@ def test_frozen_sentinel_or_primary_does_not_hide_the_others(servers, monkeypatc
     probe = ValkeyProbe(url, "", TABLE)
     for expected in ([frozen, outdated, current], [outdated, current]):
         with closing(probe.connect(for_writes=True)) as session:
-            assert new.info()["run_id"][:8] in session.server
+            assert new.info()["run_id"][:8] in session.identity.name
         assert asked == [sentinel.port for sentinel in expected]
         asked.clear()
         old.crash()

@@ -10,6 +10,7 @@ import pytest
 from orchestration.commands.drill import cleanup, records
 from orchestration.engines.base import journal
 from orchestration.engines.interface.probe import Probe, ProbeError, ServerInfo, Symptom
+from orchestration.engines.interface.server import Server
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runs.latest import COPY_MARK
 from tests.cluster.drill.in_process import quorumeter  # noqa: F401 - a fixture
@@ -50,6 +51,10 @@ class Database(Probe):
 class Session:
     def __init__(self, database, server):
         self._note, self.server, self._rows = database.note, server, database.rows[server]
+
+    @property
+    def identity(self):
+        return Server(name=self.server, node=self.server, incarnation="1")
 
     def describe(self):
         return ServerInfo("kv", "a store", "k=0")

@@ -23,6 +23,7 @@ from orchestration.engines.interface.probe import (
     ServerInfo,
     Symptom,
 )
+from orchestration.engines.interface.server import Server
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
 from tests.cluster.drill.drills import wait_for
@@ -52,6 +53,10 @@ class Database(Probe):
 class Session:
     def __init__(self, database):
         self._database, self.server = database, database.server
+
+    @property
+    def identity(self):
+        return Server(name=self.server, node=self.server, incarnation="1")
 
     def describe(self):
         return ServerInfo("postgres", "", "")
@@ -109,7 +114,7 @@ def drill(database, tmp_path):
             timeout_s=60,
             settle_s=1,
         )
-        run = DrillRun(tmp_path, SimpleNamespace(plan=plan, began_at=datetime.now(UTC)))
+        run = DrillRun(tmp_path, SimpleNamespace(plan=plan, service="", began_at=datetime.now(UTC)))
         output = io.StringIO()
         with monitor.Monitor(run, database, replica, Console(file=output)) as running:
 

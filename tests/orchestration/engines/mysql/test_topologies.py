@@ -1,12 +1,15 @@
 """Replicas with several sources or addresses, and replicas that accept writes."""
 
 from contextlib import closing
+from urllib.parse import urlsplit
 
 import pytest
 
+from orchestration.engines.interface.server import Server
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.mysql import FILE_BYTES
 from orchestration.engines.mysql.probe import MysqlProbe
+from orchestration.system.network import free_ports
 from tests.orchestration.clusters import cluster_of, described
 
 SOURCE, REPLICA = "mysql://app@127.0.0.1:1", "mysql://app@127.0.0.1:2"
@@ -33,6 +36,7 @@ def test_cleanup_finds_a_new_source_that_is_both_listed_and_a_follower(follower)
     cluster = cluster_of("mysql", url=f"{SOURCE},127.0.0.1:2/shop", follower_urls=(follower,))
     cluster.leader_url = SOURCE
     cluster._why_not_primary = lambda url: "It is read-only." if url == SOURCE else ""
+    cluster.server_at = lambda _url: Server(node="replica", incarnation="1")
     cluster.reconnect()
     assert cluster.leader_url == REPLICA
 
@@ -50,3 +54,20 @@ def test_drill_warns_before_it_writes_to_a_replica(engine, require_server, tmp_p
     spec, context = described(engine, followers=1, ack="memory", secret="hush", **folders)
     with open_cluster(spec, context) as cluster:
         assert ["replicates from" in caveat(node.url) for node in cluster.nodes] == [False, True]
+
+
+@pytest.mark.parametrize("engine", ["mariadb", "mysql"])
+def test_replicas_in_the_address_are_checked(engine, require_server, tmp_path):
+    require_server(engine)
+    folders = {"log_dir": tmp_path / "nodes", "data_dir": tmp_path / "data"}
+    with open_cluster(*described(engine, followers=1, secret="hush", **folders)) as theirs:
+        theirs.set_quorum(1)
+        source, replica = (urlsplit(node.url).port for node in theirs.nodes)
+        (down,) = free_ports(1)
+        hosts = f"127.0.0.1:{down},127.0.0.1:{replica},127.0.0.1:{source},127.1:{source}"
+        theirs._ask(theirs.leader_url, "SET GLOBAL wait_timeout = 600")
+        cluster = cluster_of(engine, url=f"{engine}://quorumeter@{hosts}", secret="hush")
+        assert [urlsplit(url).port for url in cluster.follower_urls] == [replica]
+        assert [replica.status for replica in cluster.compare().replicas] == ["match"]
+        assert cluster._ask(cluster.leader_url, "SELECT @@wait_timeout") == [(28_800,)]
+        cluster.disconnect()

@@ -123,7 +123,7 @@ def assert_all_reach_the_primary(servers, address, secret=SECRET):
         open_cluster(*existing(address, secret)) as cluster,
         drill_session(address, secret) as session,
     ):
-        assert f":{urlsplit(servers.leader_url).port} started" in session.server
+        assert f":{urlsplit(servers.leader_url).port} started" in session.identity.name
         url = cluster.leader_url
         assert f":{urlsplit(servers.leader_url).port}" in url
         assert "," not in url
