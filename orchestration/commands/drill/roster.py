@@ -1,7 +1,7 @@
 """The servers that a drill has seen, by the names that its history has for them. Does no I/O.
 
-Invariant: a process has one name, at whichever address it is reached. Other files use names only as
-keys, and ask the roster how two servers are related.
+Invariant: a process has one name, at whichever address it is reached, and no other node has it.
+Other files use names only as keys, and ask the roster how two servers are related.
 
 The roster only grows. One thread at a time may add to it while others read it.
 """
@@ -32,6 +32,8 @@ class Roster:
         for name, sightings in self._sightings.copy().items():
             if any(is_same_process(sighting.identity, server) for sighting in sightings):
                 return name
+        if server.name in self and relate(self.latest(server.name), server) is Relation.OTHER_NODE:
+            return f"{server.name} ({server.node})"  # two leaders that were forced into one epoch
         return server.name
 
     def latest(self, name: str) -> Server:
