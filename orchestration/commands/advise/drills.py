@@ -22,7 +22,7 @@ from orchestration.commands.drill import sentences
 from orchestration.report.document import Table, words
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
-from orchestration.text import ABSENT, count, seconds, seconds_span, series
+from orchestration.text import ABSENT, count, seconds, seconds_span, series, span
 
 LEAVE_OUT: Final = (
     "To leave out a drill from before a fix, move its folder elsewhere, or pass the folders of the "
@@ -31,6 +31,7 @@ LEAVE_OUT: Final = (
 _ENDINGS: Final = {
     Ending.FAILOVER: " in a failover",
     Ending.SAME_SERVER: " without a failover",
+    Ending.UNKNOWN_SERVER: " in a failover or a restart",
     Ending.SPLIT_BRAIN: " with a split brain",
     Ending.UNFINISHED: " without recovery",
 }
@@ -62,12 +63,21 @@ def losses(cluster: ExistingCluster, first_k: int | None) -> Iterator[str]:
         ]
         when = _circumstances(k, "" if has_one_trigger else trigger)
         failovers = count(sum(observation.failovers for observation in checks), "failover")
+        possible = _possible_failovers(group)
         if losing := sum(observation.losing for observation in checks):
             yield f"{when}, {losing} of {failovers} lost data: {_lost_writes(group)}."
         elif any(observation.is_loss for observation in checks):
-            yield f"{when}, data was lost without a failover: {_lost_writes(group)}."
+            how = _ENDINGS[Ending.UNKNOWN_SERVER if possible else Ending.SAME_SERVER]
+            yield f"{when}, data was lost{how}: {_lost_writes(group)}."
         elif checks:
             yield f"{when}, {failovers} lost no test writes."
+        elif possible and all(check.most == 0 for check in of_quantity(group, LOST)):
+            outages = count(possible, "outage")
+            yield f"{when}, {outages} lost no test writes, but a failover was not confirmed."
+
+
+def _possible_failovers(observations: Iterable[Observation]) -> int:
+    return sum(observation.ending is Ending.UNKNOWN_SERVER for observation in observations)
 
 
 def _lost_writes(observations: Sequence[Observation]) -> str:
@@ -158,11 +168,12 @@ def table(cluster: ExistingCluster, heading: str) -> Table:
         for (k, trigger), group in _by_quorum_and_trigger(of_drill, drill.k).items():
             setting = "unknown" if k is None else f"k={k}"
             application = of_quantity(group, APP_DOWNTIME)
+            failovers = sum(observation.failovers for observation in group)
             row = {
                 "date (UTC)": f"{drill.began_at:%Y-%m-%d %H:%M}",
                 "trigger": code(trigger) if trigger else "by hand",
                 "setting": code(drill.client_setting) if drill.client_setting else setting,
-                "failovers": str(sum(observation.failovers for observation in group)),
+                "failovers": span(map(str, (failovers, failovers + _possible_failovers(group)))),
                 "database downtime": _database_downtime(of_quantity(group, DOWNTIME, PAUSE)),
                 "application downtime": _duration(application) if application else ABSENT,
                 "data loss": _lost_writes(group),

@@ -52,6 +52,7 @@ class Ending(StrEnum):
     SAME_SERVER = "same-server"
     SPLIT_BRAIN = "split-brain"
     UNFINISHED = "unfinished"
+    UNKNOWN_SERVER = "unknown-server"
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):

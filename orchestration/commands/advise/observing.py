@@ -212,4 +212,6 @@ def _ending_of(outage: OutageResult) -> Ending:
         return Ending.UNFINISHED
     if outage.split_brain_s:
         return Ending.SPLIT_BRAIN
+    if outage.is_failover_unknown:
+        return Ending.UNKNOWN_SERVER
     return Ending.FAILOVER if outage.new_server else Ending.SAME_SERVER

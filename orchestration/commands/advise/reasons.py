@@ -170,6 +170,8 @@ class Reasons:
             yield "a split brain has no measurable downtime"
         elif evidence.endings == {Ending.SAME_SERVER}:
             yield "no drill caused a failover"
+        elif Ending.UNKNOWN_SERVER in evidence.endings and Ending.FAILOVER not in evidence.endings:
+            yield "no drill could confirm a failover, so set this limit with `drill --require`"
         elif quantity == LOSS_EVENTS and outcome:
             per_year = self._advice.conditions.failures_per_year
             if outcome.has_too_few_faults:

@@ -157,20 +157,26 @@ def _results(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]
             yield Result(topic.value, value, literal("; ".join(verdicts)), tone)
 
 
-def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]:
+def _replication(manifest: DrillManifest, summary: DrillSummary) -> str:
     hidden = recorded_engine(manifest.plan.engine).hidden_quorum(manifest.revealed)
     if hidden and hidden.owner:
-        yield Result("Replication", f"managed by {hidden.owner}; k not known")
-    elif manifest.replication:
-        text = f"set to {manifest.replication} at the start"
-        if manifest.replication == "asynchronous":
-            if summary.outages and not summary.lost:
-                # A managed service can replicate below the server, whatever its settings.
-                text += " (a cloud provider may also replicate the disk)"
-        elif summary.outages:
-            k = summary.outages[-1].k_after
-            text += "; k not known at the end" if k is None else f"; k={k} at the end"
-        yield Result("Replication", text)
+        return f"managed by {hidden.owner}; k not known"
+    if not manifest.replication:
+        return ""
+    text = f"set to {manifest.replication} at the start"
+    if manifest.replication == "asynchronous":
+        if summary.outages and not summary.lost:
+            # A managed service can replicate below the server, whatever its settings.
+            text += " (a cloud provider may also replicate the disk)"
+    elif summary.outages:
+        k = summary.outages[-1].k_after
+        text += "; k not known at the end" if k is None else f"; k={k} at the end"
+    return text
+
+
+def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[Result]:
+    if replication := _replication(manifest, summary):
+        yield Result("Replication", replication)
     if len(summary.outages) == 1:
         (outage,) = summary.outages
         symptoms = (

@@ -148,11 +148,15 @@ def summarise(
 
 
 def _relations(run: DrillRun, outages: Sequence[Outage]) -> list[Relation | None]:
+    is_service = bool(run.manifest.service)
     if sightings := [*run.events(Sighting)]:
-        roster, is_service = Roster(sightings), bool(run.manifest.service)
+        roster = Roster(sightings)
         return [roster.relation_across(outage, is_service=is_service) for outage in outages]
     starts = {start.server: start for start in run.events(Start)}
-    return [released_servers.relation_across(outage, starts) for outage in outages]
+    return [
+        released_servers.relation_across(outage, starts, is_service=is_service)
+        for outage in outages
+    ]
 
 
 def _timeouts_ns(

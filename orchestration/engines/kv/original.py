@@ -102,7 +102,7 @@ class Original(NamedTuple):
             if self.has_plain_keys:
                 pattern = f'"{PLAIN_KEY.pattern}":"{_TEST_VALUE.pattern}"'
             lines.append(
-                f"dump=$({_curl()} -fS {node}/dump) && "  # a pipeline would hide its failure
+                f"dump=$({curl_command()} -fS {node}/dump) && "  # a pipeline would hide its failure
                 f'printf %s "$dump" | grep -oE {quote(pattern)} | cut -d \'"\' -f 2 | '
                 f"xargs -I KEY curl -s -X DELETE {node}/kv/KEY"
             )
@@ -112,7 +112,7 @@ class Original(NamedTuple):
         return "\n".join([*(node.by_hand(url) for url, node in self.delays.items()), *lines])
 
 
-def _curl() -> str:
+def curl_command() -> str:
     if os.environ.get(TOKEN_VARIABLE):  # as an argument, other users could read it
         require = f': "${{{TOKEN_VARIABLE}:?}}"'  # curl exits with 0 after a refusal
         return f'{require} && echo "Authorization: Bearer ${TOKEN_VARIABLE}" | curl -s -H @-'
@@ -121,4 +121,4 @@ def _curl() -> str:
 
 def _post(url: str, values: Mapping[str, object]) -> str:
     body = quote(json.dumps(values))
-    return f"{_curl()} -X POST {url} -H 'Content-Type: application/json' -d {body}"
+    return f"{curl_command()} -X POST {url} -H 'Content-Type: application/json' -d {body}"

@@ -35,6 +35,7 @@ from orchestration.engines.kv import KV
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import BATCH_OPERATIONS, delete_in_batches
 from orchestration.engines.kv.inspection import Member
+from orchestration.engines.kv.original import curl_command
 from orchestration.errors import UsageError
 from orchestration.system import network
 
@@ -267,10 +268,9 @@ class KvProbe(Probe):
 
     def _removal(self) -> str:
         """Only the leader deletes keys, and any node may lead by the time that this is run."""
-        with_token = f'echo "Authorization: Bearer ${KV.token_variable}" | curl -s -H @-'
         nodes = " ".join(map(shell.quote, sorted(self._tried_ns)))
         return (
-            f"for node in {nodes}; do {with_token if self.secret else 'curl -s'} $node/dump | "
+            f"for node in {nodes}; do {curl_command()} -fS $node/dump | "
             f"grep -o '{self.table}:[0-9]*' | xargs -I KEY curl -sf -X DELETE $node/kv/KEY "
             "|| true; done"
         )

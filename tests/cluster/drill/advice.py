@@ -7,7 +7,7 @@ tests/docs/test_drills_page.py checks that the pages have each of them.
 POSTGRES_PRIVILEGES = "GRANT USAGE, CREATE ON SCHEMA public TO app"
 MYSQL_PRIVILEGES = "GRANT CREATE, DROP, INSERT, UPDATE, SELECT ON shop.* TO app"
 MONGODB_PRIVILEGES = 'db.grantRolesToUser("app", [{role: "readWrite", db: "shop"}])'
-VALKEY_PRIVILEGES = "ACL SETUSER app ~quorumeter_drill_* +setbit +getrange +del +info"
+VALKEY_PRIVILEGES = "ACL SETUSER app '(~quorumeter_drill_* +setbit +getrange +del +info)'"
 VALKEY_WAIT_PRIVILEGES = "ACL SETUSER app +wait"
 VALKEY_TRIGGER = "valkey-cli -e -h s1.example -p 26379 SENTINEL FAILOVER mymaster"
 

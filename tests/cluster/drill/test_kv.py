@@ -109,6 +109,10 @@ def test_command_for_manual_removal_works(token, make_cluster, require_program, 
     monkeypatch.setenv("NO_PROXY", "*")
     by_hand = KvProbe(cluster.leader.url, token, TABLE).by_hand
     assert TOKEN not in by_hand
+    if token:
+        assert subprocess.run(
+            ["sh", "-c", f"unset CLUSTER_TOKEN; {by_hand}"], check=False
+        ).returncode
     subprocess.run(["sh", "-c", by_hand], check=True)
     keys = (f"{TABLE}:0", f"{TABLE}:12", "other")
     assert [cluster.get(key).status_code for key in keys] == [404, 404, 200]

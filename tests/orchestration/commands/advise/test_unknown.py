@@ -7,6 +7,8 @@ import msgspec
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.commands.drill import records
+from orchestration.engines.interface.server import Server
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from tests.orchestration.commands.advise.folders import URL
 from tests.orchestration.commands.advise.local_runs import write_losses
@@ -90,6 +92,17 @@ def test_only_measurements_decide_requirements(reports, answer, requirement, cod
     assert not re.search(r"k=\d|quorumeter chaos", result.memo.answer)
     assert not CLAIMS.search(result.memo.answer)
     assert "Change" not in result.memo.sections
+
+
+def test_failover_that_looks_like_a_restart_is_reported_but_passes_nothing(reports, answer):
+    drill = records.read(reports.root / reports.drill(None, **RDS))
+    for number, name in enumerate(("db1.example:5432", "db2.example:5432")):
+        drill.add(records.Sighting(0, name, Server(node="5432", incarnation=str(number))))
+    code, _, memo, _ = answer("--require", "downtime<30s")
+    assert code == 2
+    assert "21.1 s in a failover or a restart" in memo.results["Downtime"]
+    assert "1 outage lost no test writes" in memo.results["Data loss"]
+    assert "no drill could confirm a failover" in memo.answer
 
 
 def test_loss_is_in_the_headline(reports, answer):

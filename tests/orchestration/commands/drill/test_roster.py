@@ -29,7 +29,7 @@ ELSEWHERE = {"interfaces": frozenset({"b"})}
 )
 def test_only_a_known_relation_meets_an_expectation(changes, service, relation, tmp_path):
     simulation = Simulation([Incident()])
-    run = simulation.save(tmp_path, service=service)
+    run = simulation.save(tmp_path, revealed={"manager": "rds" if service else ""})
     (truth,) = simulation.truths
     run.add(Sighting(0, truth.old_server, replace(OLD, interfaces=frozenset({"socket"}))))
     run.add(Sighting(S, truth.old_server, OLD))
