@@ -181,7 +181,7 @@ class NextRuns(NamedTuple):
     def _on_hidden(hidden: HiddenQuorum, command: str) -> str:
         if command == "chaos" or not hidden.can_sweep:
             return f"`{command}` cannot run on this cluster"
-        return f"run `quorumeter {command} --attach`"
+        return f"run {code(shell.join(['quorumeter', command, '--attach']))}"
 
     def _run(self, name: str, quorums: Sequence[int], more: Mapping[str, object]) -> str:
         """Return a clause with another command on the cluster of the sweep, if that was local."""

@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-from typing import NamedTuple
 
 import pytest
 from msgspec.structs import replace
@@ -26,41 +25,8 @@ from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.local_runs import KNOWN, run_with_losses, write_losses
 from tests.orchestration.commands.chaos.simulated import changed_plan
 from tests.orchestration.commands.drill.scripted import add_application
-from tests.orchestration.engines.runbooks.memos import Memo, memo_of
+from tests.orchestration.engines.runbooks.memos import memo_of
 from tests.orchestration.report import simulated, simulated_custom, simulated_search
-
-
-class Answer(NamedTuple):
-    code: int
-    advice: dict
-    memo: Memo
-    skipped: set[str]
-
-    @property
-    def k(self):
-        return self.advice["chosen"].get("postgres")
-
-
-@pytest.fixture
-def reports(tmp_path):
-    return Reports(tmp_path)
-
-
-@pytest.fixture
-def answer(tmp_path, capsys, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-
-    def answer(*arguments, has_page=False):
-        with monkeypatch.context() as patch:
-            if not has_page:  # drawing its chart takes most of the time
-                patch.setattr("orchestration.runner.output.pages", lambda _: {})
-            code = run(["advise", "--out", ".", "--json", *arguments])
-        out, err = capsys.readouterr()
-        memo = Memo((tmp_path / "advice" / "summary.md").read_text("utf-8"))
-        skipped = {"/".join(parts) for parts in re.findall(r"Skipped (\w+)[/\\](\d+)", err)}
-        return Answer(code, json.loads(out), memo, skipped)
-
-    return answer
 
 
 def numbers(text):

@@ -12,10 +12,7 @@ from orchestration.engines.interface.server import Server
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from tests.orchestration.commands.advise.folders import URL
 from tests.orchestration.commands.advise.local_runs import write_losses
-from tests.orchestration.commands.advise.test_existing import answer, reports  # noqa: F401
 from tests.orchestration.report import simulated, simulated_search
-
-# ruff: noqa: F811 - the fixtures above
 
 RDS = {"cluster_id": "7", "manager": "rds", "followers": None}
 ALONE = {"cluster_id": "7", "manager": "", "followers": 0}

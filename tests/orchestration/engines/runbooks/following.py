@@ -10,8 +10,7 @@ from orchestration.engines.interface.managers import MANAGERS
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import Memo
 from tests.orchestration.engines.runbooks.sites import SITES, shell
-from tests.orchestration.engines.runbooks.stock import blocked
-from tests.orchestration.engines.runbooks.test_postgres_layouts import frozen
+from tests.orchestration.engines.runbooks.stock import blocked, frozen
 
 SHORT = ("--trials", "2", "--duration", "1s", "--warmup", "0s", "--rate", "30")
 NO_FAULT = ("--yes", "--trigger", "true", "--expect", "no-failover", "--settle", "1s")

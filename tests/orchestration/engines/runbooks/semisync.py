@@ -2,6 +2,8 @@
 
 import re
 
+PROMOTABLE = ("log_bin = binlog", "log_slave_updates = 1")
+
 
 class Operator:
     """``sql(index, script)`` runs the server's own client, and asserts that it succeeds."""
@@ -53,3 +55,11 @@ class Operator:
 def pastes_of_error(message):
     """The instructions and statements in the list of missing prerequisites."""
     return [paragraph.split(":\n", 1) for paragraph in message.strip().split("\n\n")[1:]]
+
+
+def operator_of(servers):
+    def add_options(index, lines):
+        with servers.option_file(index).open("a") as file:
+            file.write(lines)
+
+    return Operator(servers.sql, range(len(servers.nodes)), add_options)

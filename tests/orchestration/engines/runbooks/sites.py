@@ -23,8 +23,8 @@ from orchestration.engines.mysql.dialect import dialect_of
 from tests.cluster.nodes import wait_until
 from tests.orchestration.clusters import described
 from tests.orchestration.engines.runbooks.clients import mongosh
+from tests.orchestration.engines.runbooks.semisync import PROMOTABLE, operator_of
 from tests.orchestration.engines.runbooks.stock import HOST, SECRET, run_client, stock_servers
-from tests.orchestration.engines.runbooks.test_semisync import PROMOTABLE, operator_of
 from tests.suites import TESTS
 
 PREFIXES = {"pg_auto_failover": "pgautofailover_standby_", "stolon": "stolon_"}

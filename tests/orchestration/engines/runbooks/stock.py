@@ -210,3 +210,14 @@ def blocked(write, *arguments):
         outcome.result(60)
     finally:
         pool.shutdown(wait=False)
+
+
+@contextmanager
+def frozen(servers, *indexes):
+    try:
+        for index in indexes:
+            faults.begin("pause", servers, servers.nodes[index])
+        yield
+    finally:
+        for index in indexes:
+            faults.end("pause", servers, servers.nodes[index])

@@ -2,19 +2,24 @@
 
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 
 import psycopg
 import pytest
 
 from orchestration.cli.main import run
-from orchestration.engines.base import faults
 from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.probe import PostgresProbe
 from tests.cluster.drill.proxies import PGBOUNCER, running_pgbouncer
 from tests.cluster.nodes import wait_until
-from tests.orchestration.engines.runbooks.stock import INSERT, SECRET, blocked, stock_servers
+from tests.orchestration.engines.runbooks.stock import (
+    INSERT,
+    SECRET,
+    blocked,
+    frozen,
+    stock_servers,
+)
 
 NAMES = "synchronous_standby_names"
 
@@ -89,17 +94,6 @@ def verification_error(servers, runbook):
 def apply(servers, runbook):
     servers.sql(0, code_of(runbook.configuration))
     wait_until(lambda: not verification_error(servers, runbook), "Verify to pass")
-
-
-@contextmanager
-def frozen(servers, *indexes):
-    try:
-        for index in indexes:
-            faults.begin("pause", servers, servers.nodes[index])
-        yield
-    finally:
-        for index in indexes:
-            faults.end("pause", servers, servers.nodes[index])
 
 
 def test_undo_restores_the_owners_value_and_a_stronger_level_stays(servers):

@@ -20,20 +20,16 @@ from tests.cluster.nodes import wait_until
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.owners import GUEST, RIGHTS, admit
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
-from tests.orchestration.engines.runbooks.semisync import Operator, pastes_of_error
+from tests.orchestration.engines.runbooks.semisync import (
+    PROMOTABLE,
+    Operator,
+    operator_of,
+    pastes_of_error,
+)
 from tests.orchestration.engines.runbooks.stock import BLOCKED_S, HOST, SECRET, blocked
 
 SETTINGS = """SHOW GLOBAL VARIABLES
 WHERE Variable_name RLIKE 'semi_sync_(source|master)|sync_(binlog|relay_log)$|read_only$';"""
-PROMOTABLE = ("log_bin = binlog", "log_slave_updates = 1")
-
-
-def operator_of(servers):
-    def add_options(index, lines):
-        with servers.option_file(index).open("a") as file:
-            file.write(lines)
-
-    return Operator(servers.sql, range(len(servers.nodes)), add_options)
 
 
 def add_application(servers):
