@@ -85,7 +85,7 @@ def resolve_cluster(
 
 def _refuse_to_vary_hidden_quorum(request: ClusterRequest, cluster: AttachedCluster) -> None:
     hidden, quorum = cluster.hidden_quorum(), cluster.quorum()
-    if hidden is None or not hidden.owner or (quorum.followers and not quorum.is_fixed):
+    if hidden is None or not (quorum.is_fixed or (hidden.owner and not quorum.followers)):
         return
     if request.quorum_command or request.quorums not in {None, "0"}:
         raise UsageError(

@@ -24,6 +24,8 @@ class Coverage(NamedTuple):
     """The facts about all k of one engine.
 
     Attributes:
+        has_only_drills: whether drills must suffice for a k above 0, because no cost was measured,
+            or only that of a k=0 which lost writes.
         doubt: why the writes of the sweep may not have waited for the quorum.
     """
 
@@ -79,9 +81,11 @@ class Facts(NamedTuple):
 
 
 def coverage_of(subject: Subject) -> Coverage:
+    has_only_k0 = subject.sweep is not None and not any(row.k for row in subject.sweep.rows)
+    has_lost = any(drill.summary.lost for drill in subject.drills)
     return Coverage(
         has_chaos=bool(subject.chaos),
-        has_only_drills=bool(subject.drills) and not subject.cost,
+        has_only_drills=(bool(subject.drills) and not subject.cost) or (has_only_k0 and has_lost),
         doubt=doubt_about_wait(subject.sweep.rows) if subject.sweep else None,
     )
 

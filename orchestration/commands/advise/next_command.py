@@ -20,6 +20,7 @@ from orchestration.commands.saturate.results import summarise
 from orchestration.commands.sweep import next_command as after_sweep
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
@@ -113,7 +114,10 @@ class NextRuns(NamedTuple):
         On an existing cluster, a k that its owner has not chosen could lose or block writes.
         """
         engine = engine_of(sweep.manifest)
-        if sweep.manifest.cluster.attached or engine.axis == "size":
+        attached, manager = sweep.manifest.cluster.attached, sweep.manifest.revealed.manager
+        if attached and manager and not attached.quorum_command and not service_named(manager):
+            return "repeat the sweep with this k, which requires `--set-quorum`"
+        if attached or engine.axis == "size":
             return self._repeat_sweep("with this k", self._select(self.quorums))
         quorums = engine.quorums(sweep.manifest.followers, [self.ack])
         return self._repeat_sweep("with every k", self._select(quorums))

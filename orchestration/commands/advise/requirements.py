@@ -144,6 +144,9 @@ class _Checker:
             yield _Check(MISSED, BELOW_MAJORITY)
         if (doubt := self._coverage.doubt) and option.k:
             yield _Check(UNKNOWN, f"{WAIT_DOUBTS[doubt]}; {CHECK_WAIT}")
+        cluster = self._advice.existing.get(option.engine)
+        if option.k == 0 and cluster and cluster.quorum_of_service:
+            yield _Check(MISSED, "the service offers this k only without high availability")
         if self._facts.blocks_commits:
             yield _Check(MISSED, "commits would block, because too few acknowledgments arrive")
 

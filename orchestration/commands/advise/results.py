@@ -102,6 +102,9 @@ class _Advisor:
         self._subject, self._advice, self._folders = subject, advice, folders
         self._cluster = existing.existing_cluster(subject)
         self._followers, self._ack, self._mismatches = _common_cluster(subject)
+        if self._cluster and self._cluster.quorum_of_service and not subject.sweep:
+            # An estimate has the read replicas too.
+            self._followers = max(reading.followers or 0 for reading in self._cluster.readings)
         self._latencies = _latencies(subject, self._ack)
         self._request = slowest_request(self._latencies.values())
         self._per_task = requests_per_task(*_benchmarks(subject))
@@ -260,6 +263,8 @@ class _Advisor:
     def _quorums(self) -> list[int]:
         if self._subject.hidden:
             return sorted({0, *self._latencies})
+        if self._cluster and (k := self._cluster.quorum_of_service):
+            return sorted({k, *self._latencies, *({0} & self._waits.keys())})
         quorums = {*self._latencies, *self._waits, *self._rates, *self._chaos}
         if self._cluster and self._followers:
             drilled = {
@@ -268,7 +273,7 @@ class _Advisor:
                 if observation.k is not None
             }
             quorums |= {k for k in drilled if k <= self._followers}
-            if quorums and self._subject.cost is None:
+            if quorums and coverage_of(self._subject).has_only_drills:
                 needs_majority = recorded_engine(self._subject.engine).needs_majority
                 quorums.add(majority_quorum(self._followers) if needs_majority else 1)
         return sorted(quorums)

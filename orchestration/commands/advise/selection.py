@@ -43,6 +43,7 @@ from orchestration.commands.sweep import results as sweep_results
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Relation
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
@@ -80,6 +81,7 @@ _LOCAL: Final = Obstacle(Why.OTHER_CLUSTER, "it ran on a local cluster")
 _NO_STAND_IN: Final = Obstacle(
     Why.OTHER_CLUSTER, "it ran on a local cluster, and yours hides its k"
 )
+_OUTDATED: Final = Obstacle(Why.OUTRANKED, "the service's replication has changed since")
 SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
 
 
@@ -142,6 +144,7 @@ class _Selector:
         self._runs, self._is_named = dict(runs), is_named
         self._rate_per_s = rate_per_s
         self._origins = _origins_of(runs)
+        self._outdated = {path for path, run in runs.items() if _is_outdated(run, self._origins)}
         self._skipped: dict[Path, Obstacle] = {}
 
     def select(self) -> Selection:
@@ -174,6 +177,9 @@ class _Selector:
         }
 
     def _admits(self, path: Path, obstacle: Obstacle | None) -> bool:
+        if path in self._outdated:
+            self._skipped[path] = _OUTDATED
+            return False
         if obstacle and self._is_named and obstacle.remedy:
             raise UsageError(f"{path} cannot be used: {obstacle.clause}. {obstacle.remedy}")
         if obstacle and not self._is_named:
@@ -192,7 +198,7 @@ class _Selector:
                 break
             if isinstance(run, Drill) and not _why_uneventful(run):
                 alone = Subject(self._origins[path].engine)
-                self._skipped |= dict.fromkeys(self._of(alone, Run), _LOCAL)
+                self._skipped |= dict.fromkeys(self._of(alone, Run).keys() - self._outdated, _LOCAL)
                 self._add_drills(alone)
                 return [alone]
         return with_cost
@@ -202,7 +208,8 @@ class _Selector:
         history = [anchor]
         others = [
             origin
-            for origin in self._origins.values()
+            for path, origin in self._origins.items()
+            if path not in self._outdated
             if origin.url and origin.engine == anchor.engine and origin != anchor
         ]
         while linked := [origin for origin in others if not _why_elsewhere(origin, history)]:
@@ -246,7 +253,7 @@ class _Selector:
         drills = self._of(subject, Drill)
         for path, drill in drills.items():
             fits = not _why_uneventful(drill) and not _why_other_size(drill, subject.cost)
-            if not subject.history and (fits or self._is_named):
+            if not subject.history and path not in self._outdated and (fits or self._is_named):
                 subject.history = self._history_of(self._origins[path])
         for path, drill in drills.items():
             if subject.history:
@@ -395,6 +402,17 @@ def _why_elsewhere(origin: Origin, history: Sequence[Origin]) -> Obstacle | None
     return None
 
 
+def _is_outdated(run: AnyRun, origins: Mapping[Path, Origin]) -> bool:
+    """Whether a service has gained or lost its visible standby, as with its high availability."""
+    origin = origin_of(run)
+    if not service_named(origin.readings[0].manager):
+        return False
+    if origin.hides_k and isinstance(run, Run) and any(row.k for row in run.rows):
+        return False  # the user has a way to change k
+    same_cluster = [other for other in origins.values() if not _why_elsewhere(other, [origin])]
+    return max(same_cluster, key=lambda other: other.timestamp).hides_k != origin.hides_k
+
+
 def _why_incomplete(run: CostRun) -> Obstacle | None:
     if isinstance(run, EstimateRun):
         return None
@@ -439,7 +457,7 @@ class _Quality(NamedTuple):
 
 def _quality(run: CostRun, deciding: Run | None) -> _Quality:
     if isinstance(run, EstimateRun):
-        is_useful = not hidden_quorum([origin_of(run)])
+        is_useful = not origin_of(run).hides_k
         return _Quality(
             decides_rate=False, has_every_cost=is_useful, realism=1 if is_useful else -1
         )

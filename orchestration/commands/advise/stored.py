@@ -94,6 +94,11 @@ class Origin(NamedTuple):
         return identify(recorded_engine(self.engine), self.url, first, later)
 
     @property
+    def hides_k(self) -> bool:
+        """Whether it did so at the start of the run."""
+        return recorded_engine(self.engine).hidden_quorum(self.readings[0]) is not None
+
+    @property
     def timestamp(self) -> str:
         return self.run.rpartition("/")[2]
 

@@ -20,6 +20,7 @@ from orchestration.commands.rehearsal.summary import Reads
 from orchestration.commands.saturate.results import SearchOutcome
 from orchestration.config.rehearsal import Fault
 from orchestration.config.requirements import Requirement
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -182,6 +183,13 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
     initial_readings: list[Revealed]
     observations: list[Observation]
     delays: list[Observation] = []
+
+    @property
+    def quorum_of_service(self) -> int | None:
+        """The k above 0 that a managed service has chosen, if it shows one."""
+        if not service_named(self.manager):
+            return None
+        return max(reading.quorum or 0 for reading in self.readings) or None
 
 
 class Option(msgspec.Struct, frozen=True, kw_only=True):

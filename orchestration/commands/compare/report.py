@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING
 from orchestration.analysis import stats
 from orchestration.analysis.changes import TRIALS_NEEDED, both_ways
 from orchestration.analysis.stats import STATISTICS
-from orchestration.commands.compare.metrics import metric_name, trials_by_configuration
+from orchestration.commands.compare.metrics import metric_name
 from orchestration.commands.compare.results import (
     BETTER,
     WORSE,
     MetricChange,
     Row,
+    matched_trials,
     most_important_change,
     percent,
 )
@@ -365,7 +366,7 @@ TICK_PERCENTS = (0, 50, 90, 99, 99.9, 99.99, 99.999)
 def draw_spectra(comparison: Comparison, base: Run, new: Run, footnote: str) -> Figure:
     """Return the chart of the configurations that both runs have, at most `MOST_PANELS`."""
     names = labels(comparison.configurations)
-    runs = [trials_by_configuration(run) for run in (base, new)]
+    runs = [matched_trials(base, new), matched_trials(new, base)]
     panels = [
         (name, [_curve(trials[configuration.key]) for trials in runs])
         for name, configuration in zip(names, comparison.configurations, strict=True)

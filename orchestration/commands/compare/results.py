@@ -230,8 +230,7 @@ def compare(
         margin_percent: The largest change that the user would ignore.
         notes: Further sentences for the reader.
     """
-    base_trials, new_trials = trials_by_configuration(base), trials_by_configuration(new)
-    base_trials, new_trials = _matched(base_trials, new_trials), _matched(new_trials, base_trials)
+    base_trials, new_trials = matched_trials(base, new), matched_trials(new, base)
     configurations = [
         _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
@@ -267,15 +266,18 @@ def compare(
     )
 
 
-def _matched(
-    trials: dict[ConfigurationKey, list[TrialRow]], others: dict[ConfigurationKey, list[TrialRow]]
-) -> dict[ConfigurationKey, list[TrialRow]]:
-    """Pair an unknown acknowledgment level with that of the other run, if that has only one."""
-    levels = {key.ack for key in others}
-    if len(levels) != 1 or any(known_ack(key.ack) for key in trials):
-        return trials
-    (level,) = levels
-    return {replace(key, ack=level): rows for key, rows in trials.items()}
+def matched_trials(run: Run, other: Run) -> dict[ConfigurationKey, list[TrialRow]]:
+    """Return a run's trials. What it does not know takes the value of the other run.
+
+    A hidden k is that of the cluster as it is, and so is paired with the other's k in force.
+    """
+    changes: dict[str, object] = {}
+    levels = {key.ack for key in trials_by_configuration(other)}
+    if known_ack(run.manifest.ack) is None and len(levels) == 1:
+        changes["ack"] = levels.pop()
+    if hidden_quorum(run.manifest):
+        changes["k"] = other.manifest.revealed.quorum or 0
+    return {replace(key, **changes): rows for key, rows in trials_by_configuration(run).items()}
 
 
 def _compare_configuration(
@@ -421,7 +423,7 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         yield "A machine ID is missing, so the machines may differ."
     for name, run in (("BASE", base), ("NEW", new)):
         if hidden_quorum(run.manifest):
-            yield f"The write quorum of {name} is unknown, so k=0 counts only visible followers."
+            yield f"The k of {name} is unknown, so the clusters are compared as they were."
         if known_ack(run.manifest.ack) is None and base.manifest.ack != new.manifest.ack:
             yield f"The acknowledgment level of {name} is unknown, so the levels may differ."
     means = [row.metric for row in comparison.rows if row.is_overall_mean]

@@ -11,6 +11,7 @@ from orchestration.commands.saturate.next_command import suggest
 from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
 from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
+from orchestration.engines.interface.unknown import HiddenQuorum
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
 from orchestration.findings.configurations import configurations_of
@@ -180,8 +181,9 @@ def _main_table(summary: SaturationSummary) -> Table:
         rates.append(rate)
     shares = [saturate_results.share_in_words(result, base) for result in results]
     failed = [saturate_results.rate_in_words(result.next_rate) for result in results]
+    is_hidden = isinstance(summary.hidden, HiddenQuorum)
     columns = [
-        Column("k", [str(result.k) for result in results], is_key=True),
+        Column("k", ["unknown" if is_hidden else str(each.k) for each in results], is_key=True),
         Column(f"max {summary.rate_unit}", rates),
     ]
     if summary.counts_tasks:

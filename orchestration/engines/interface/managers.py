@@ -32,8 +32,8 @@ def _service(title: str, setting: str) -> Manager:
         setting=setting,
         to_wait=f"Choose a value of {setting} that gives k={{k}}, if {title} offers one.",
         to_stop_waiting=(
-            f"The server's own setting cannot be changed on {title}. Turn off high availability "
-            f"with {setting} if that is possible, or else contact the provider."
+            f"Only {title} can change the server's setting, so contact its support. Turning off "
+            f"high availability with {setting} would also remove the standby and the failover."
         ),
         difference=f"{title} decides whether blocked commits continue unprotected instead.",
         is_service=True,

@@ -313,7 +313,6 @@ def _under_manager(of_engine: Runbook, policy: Policy, manager: Manager) -> Runb
     runbook = replace(
         of_engine,
         configuration=(save, change) if of_engine.configuration else (),
-        verification=() if manager.is_service else of_engine.verification,
         rollback=(Step(f"Restore {manager.setting}."),) if of_engine.rollback else (),
         failover=(Step(f"{manager.title} replaces a failed {policy.engine.leader_noun} itself."),),
         cautions=(untested, *of_engine.cautions),

@@ -67,7 +67,7 @@ def runbook(policy: Policy) -> Runbook:
         title=_title(policy),
         now=_now(policy, dialect),
         configuration=() if _is_in_force(policy) else tuple(_change(policy, dialect)),
-        verification=_verification(policy, dialect),
+        verification=() if policy.manager else _verification(policy, dialect),
         rollback=tuple(_undo(policy, dialect)),
         emergency=(
             Step(

@@ -81,6 +81,12 @@ NOT_WAITING = {
         "synchronous_commit is off or local for the role {user}"
     ),
 }
+# No service grants that privilege, so whoever has it has left the service.
+ON_SERVICE = {
+    f"{condition} AND {{may_not_set}}": f"{title_of(name)} manages {{setting}}"
+    for name, condition in CONDITIONS.items()
+    if service_named(name)
+}
 # SQL conditions under which a run does not change k, each with the reason. Patroni, for example,
 # chooses the next primary by what it wrote into the setting.
 WHY_FIXED = {
@@ -90,12 +96,7 @@ WHY_FIXED = {
         for name, condition in CONDITIONS.items()
         if not service_named(name)
     },
-    # No service grants this privilege, so whoever has it has left the service.
-    **{
-        f"{condition} AND {{may_not_set}}": f"{title_of(name)} manages {{setting}}"
-        for name, condition in CONDITIONS.items()
-        if service_named(name)
-    },
+    **ON_SERVICE,
     "{may_not_set}": "the role {user} lacks the privilege ALTER SYSTEM ON PARAMETER {setting}",
     "NOT has_function_privilege('pg_reload_conf()', 'EXECUTE')": (
         "the role {user} lacks the privilege EXECUTE ON FUNCTION pg_reload_conf()"
@@ -409,11 +410,15 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return [Receiver(*row) for row in self._ask(self.leader_url, RECEIVERS)]
 
     def replicas(self) -> list[Replica]:
-        return [
-            Replica(r.name, f"it applies WAL {r.unapplied_s:.0f} s late" if r.is_delayed else "")
-            for r in self.receivers()
-            if r.is_standby
-        ]
+        standbys = [receiver for receiver in self.receivers() if receiver.is_standby]
+        return [Replica(standby.name, self._why_unfit(standby)) for standby in standbys]
+
+    def _why_unfit(self, standby: Receiver) -> str:
+        if standby.is_delayed:
+            return f"it applies WAL {standby.unapplied_s:.0f} s late"
+        if standby.sync_state == "async" and self._first_true(ON_SERVICE) and self._value()[0]:
+            return "it is a read replica"
+        return ""
 
     def absent_names(self) -> list[str]:
         return [name for name in self.replication().missing if name != MARK]

@@ -11,8 +11,10 @@ from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
     WITHOUT_WAIT,
     is_by_priority,
+    is_listed,
     listed_names,
     quorum_of,
+    quoted_name,
 )
 from orchestration.errors import ClusterError
 
@@ -126,6 +128,9 @@ def reveal(first_row: Callable[[str], Sequence[object]], names: str, level: str)
         "other_receivers": other_receivers,
     }
     if service_named(manager):
+        if names:  # any other standby is a read replica
+            listed = [name for name in listed_names(standbys) if is_listed(name, names)]
+            followers, settings["standbys"] = len(listed), ", ".join(map(quoted_name, listed))
         followers = followers or None
         if level == "off":  # such a commit does not even wait for the disk
             quorum = 0

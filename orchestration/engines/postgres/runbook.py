@@ -74,9 +74,11 @@ def runbook(policy: Policy) -> Runbook:
 
 def _cautions(change: Change) -> Iterator[str]:
     yield from change.cautions()
-    if not change.policy.manager:
+    manager = change.policy.manager
+    # A manager exchanges the standbys of a list by priority when one fails.
+    if not (manager and change.now.is_by_priority):
         yield from change.unlisted_cautions()
-    elif change.sets_level and not change.is_in_force:
+    if manager and change.sets_level and not change.is_in_force:
         level = SYNCHRONOUS_COMMIT[change.policy.ack]
         yield f"The change also requires `synchronous_commit = {level}`."
 

@@ -154,6 +154,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         return sentences
 
     def notes(self) -> list[str]:
+        if hidden := POSTGRES.hidden_quorum(self.revealed):
+            only = "These results apply only to its read replicas, for which commits do not wait."
+            return [f"{hidden.describe('standby')} {only}"]
         note = "Commits currently wait for each standby whose state is sync, not for the fastest."
         return [note] if self.waits and self.is_by_priority else []
 

@@ -16,6 +16,13 @@ from tests.orchestration.report import simulated, simulated_search
 
 RDS = {"cluster_id": "7", "manager": "rds", "followers": None}
 ALONE = {"cluster_id": "7", "manager": "", "followers": 0}
+AZURE = {
+    "cluster_id": "7",
+    "manager": "azure",
+    "followers": 1,
+    "settings": {"synchronous_standby_names": "b", "synchronous_commit": "on", "standbys": "b"},
+}
+WITHOUT_STANDBY = RDS | {"manager": "azure"}
 CLAIMS = re.compile(r"(?i)\basync|any failover can lose|standby and the primary have|--set-quorum")
 
 
@@ -122,6 +129,45 @@ def test_standby_that_is_down_in_one_drill_hides_nothing(reports, answer):
     reports.sweep(manager="", quorum=0)
     reports.drill(None, **ALONE)
     assert [option["hidden"] for option in answer().advice["options"]] == [None] * 3
+
+
+def test_service_keeps_the_k_that_it_has_chosen(reports, answer):
+    reports.estimate(quorum=1, **AZURE)
+    result = answer()
+    assert "Keep synchronous replication to 1 of 1 standby" in result.memo.answer
+    assert "commits block" in result.memo.results["After a failover"]
+    assert answer("--require", "further_losses>=1").code == 99
+    swept = sweep(reports.root, AZURE | {"quorum": 1}, (0, 1))
+    assert answer(str(swept), "--require", "p50<1s").k == 1
+
+
+def test_runs_from_before_a_change_of_high_availability_are_skipped(reports, answer):
+    sweep(reports.root, AZURE | {"quorum": 1}, (0, 1))
+    protected = reports.drill(1, **AZURE)
+    alone = reports.drill(None, lost_s=1, **WITHOUT_STANDBY)
+    result = answer("--require", "lost=0")
+    assert (result.code, result.skipped) == (99, {"sweep/01", protected})
+    reports.drill(1, **AZURE)
+    result = answer("--require", "lost=0")
+    assert (result.k, result.skipped) == (1, {alone})
+    assert f"{alone} lost" in result.memo.answer
+
+
+def test_hidden_k_is_compared_with_the_k_in_force(tmp_path, capsys):
+    alone = sweep(tmp_path, WITHOUT_STANDBY)
+    protected = sweep(tmp_path, AZURE | {"quorum": 1}, (0, 1), name="sweep/02")
+    out = f"--out={tmp_path / 'out'}"
+    assert run(["compare", str(alone), str(protected), out, "--fail-on-regression"]) == 99
+    assert "k of BASE is unknown" in capsys.readouterr().out
+
+
+def test_loss_at_the_only_swept_k_rules_out_no_other(reports, answer):
+    sweep(reports.root, {"cluster_id": "7", "manager": "cloudnativepg", "quorum": 0})
+    reports.drill(0, lost_s=1, manager="cloudnativepg")
+    result = answer()
+    assert (result.code, result.k) == (2, 1)
+    assert "with `--set-quorum`" in result.memo.answer
+    assert "requires `--set-quorum`" in answer("--require", "lost=0 and p99<1s").memo.answer
 
 
 def test_unknown_level_differs_from_none(tmp_path, answer, capsys):

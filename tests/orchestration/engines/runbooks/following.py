@@ -100,6 +100,8 @@ def _check_setting(owner, title):
     assert re.search("block|fail|times out|rejects", memo.results["New risk"])
     assert title in memo.results["New risk"]
     assert memo.results["After a failover"]
+    if title == MANAGERS["azure"].title:  # a read replica cannot replace its one standby
+        assert "commits block" in memo.results["After a failover"]
     assert memo["If writes block"].strip()
     owner.follow(memo, "Change", 1)
     if "Verify" in memo.sections:
