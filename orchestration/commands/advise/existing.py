@@ -8,13 +8,14 @@ from msgspec.structs import replace
 from orchestration import shell
 from orchestration.commands.advise import observing
 from orchestration.commands.advise.selection import Subject
-from orchestration.commands.advise.stored import Drill, origin_of
+from orchestration.commands.advise.stored import Drill, Origin, origin_of
 from orchestration.commands.advise.summary import DrillOutcome, ExistingCluster
 from orchestration.commands.drill import application_sentences, protection, sentences, verdict
 from orchestration.commands.drill.summary import DrillSummary
 from orchestration.config.options import workload_options
 from orchestration.load.contract.passwords import has_password
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, seconds, series
 
 ANY_DRILL: Final = 'quorumeter drill "$STAGING_URL"'
@@ -117,8 +118,23 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
     """Yield the bad news of every drill, except a loss at k=0, which the memo's lines have."""
     if subject.drills and subject.cost and not origin_of(subject.cost).url:
         yield "The cost was measured on a local cluster, not on that of the drills."
+    if subject.drills and subject.cost:
+        yield from _resizing(origin_of(subject.cost), origin_of(subject.drills[-1]))
     for drill in subject.drills:
         yield from _bad_news(drill)
+
+
+def _resizing(cost: Origin, drill: Origin) -> Iterator[str]:
+    """This is only a warning, because a follower may merely have been down."""
+    before = cost.readings[0].followers
+    after = max(reading.followers or 0 for reading in drill.readings)
+    if before and after and before != after and drill.timestamp > cost.timestamp:
+        noun = recorded_engine(cost.engine).follower_noun
+        yield (
+            f"The memo describes the cluster of {literal(cost.run)}, with {count(before, noun)}, "
+            f"but {literal(drill.run)} saw {after}. If that has changed, so has the risk: measure "
+            "the cost again."
+        )
 
 
 def _bad_news(drill: Drill) -> Iterator[str]:

@@ -102,9 +102,11 @@ class NextRuns(NamedTuple):
         if hidden := self.subject.hidden:
             return f"not measured; {self._on_hidden(hidden, 'sweep')}"
         if self.subject.estimate:  # it would outrank a local or a synthetic sweep
+            manager = self.subject.estimate.revealed.manager
+            option = " with `--set-quorum`" if manager and not service_named(manager) else ""
             return (
-                "not measured by the estimate; in staging, run `quorumeter sweep --attach`, and "
-                "pass its folder to `advise`"
+                "not measured by the estimate; in staging, run `quorumeter sweep --attach`"
+                f"{option}, and pass its folder to `advise`"
             )
         return "not measured; run `quorumeter sweep`"
 

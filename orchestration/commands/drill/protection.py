@@ -8,6 +8,7 @@ from typing import Final
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.records import DrillManifest, Setting
 from orchestration.commands.drill.summary import OutageResult
+from orchestration.runs.engines import recorded_engine
 
 # Up to version 0.4.0, only the description of the durability had the client's setting.
 _RELEASED_CLIENT_SETTING: Final = re.compile(r"\bw=\w+|no WAIT|WAIT \d+|WAITAOF \d+ \d+")
@@ -58,6 +59,10 @@ def lowerings(outages: Sequence[OutageResult]) -> Iterator[tuple[OutageResult, i
 
 def _quorum(setting: Setting, manifest: DrillManifest) -> int | None:
     if setting.replication == "asynchronous":
+        return 0
+    # A service that showed its synchronous follower at the start is not one that hides it.
+    is_hidden = recorded_engine(manifest.plan.engine).hidden_quorum(setting.revealed)
+    if manifest.service and manifest.revealed.quorum and is_hidden:
         return 0
     # The server has just acknowledged a write, so it cannot have waited for a missing follower.
     # If the client chooses k, such a write would have failed, so the count is merely out of date.

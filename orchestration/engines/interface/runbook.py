@@ -284,10 +284,10 @@ def _after_failover(policy: Policy) -> str:
         return f"Writes wait for {policy.k} of {followers}{where} {until}."
     if policy.left_out:
         return f"Writes depend on a {noun} that the sweep excluded {until}."
-    consequence = engine.manual.too_few
+    consequence, remedy = engine.manual.too_few, f"One more {noun} would avoid that."
     if policy.manager:
         consequence = f"commits block, unless {policy.manager.title} lets them continue unprotected"
-    return f"Too few {plural(noun)} remain {until}, so {consequence}. To avoid that, add a {noun}."
+    return f"Too few {plural(noun)} remain {until}, so {consequence}. {remedy}"
 
 
 def _way_out(policy: Policy) -> Step:

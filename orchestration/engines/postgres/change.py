@@ -82,6 +82,8 @@ class Change:
     def describe_now(self) -> str:
         """Use the very last reading, because under a manager each failover changes the names."""
         last = Reading.of(self.policy.now)
+        if self.now.k and last.standby_names == "":  # even on a service, since it has shown its k
+            last = last._replace(k=0)
         if last.k is None:
             return _describe(self.now)
         if self.now.k in {None, last.k}:

@@ -336,7 +336,7 @@ def test_reader_of_the_replication_stream_is_no_follower(servers):
 
 @pytest.mark.parametrize("privileges", ["+info", "+client|info", ""])
 def test_servers_and_their_roles_are_told_apart_with_any_privileges(servers, privileges):
-    user = f"{APP} -info {privileges}"
+    user = f"{APP.replace(' +info', '')} {privileges}"
     primary = servers.start(user)
     replica = servers.start(user, "replica-read-only no", f"replicaof {HOST} {free_ports(1)[0]}")
     writer = servers.session(f"redis://app@{primary.address}", SECRET)

@@ -1122,7 +1122,7 @@ def test_group_replication_is_refused(theirs):
     theirs._ask(url, "INSTALL PLUGIN group_replication SONAME 'group_replication.so'")
     try:
         theirs._ask(url, "SET GLOBAL group_replication_group_name = %s", str(uuid.uuid4()))
-        with pytest.raises(ClusterError, match="member of a Group Replication cluster"):
+        with pytest.raises(ClusterError, match="Group Replication manages its replication"):
             attached(theirs).quorum()
     finally:
         theirs._ask(url, "UNINSTALL PLUGIN group_replication")

@@ -8,6 +8,7 @@ import pytest
 
 from orchestration.cli.main import run
 from orchestration.commands.drill import records
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Server
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from tests.orchestration.commands.advise.folders import URL
@@ -151,6 +152,25 @@ def test_runs_from_before_a_change_of_high_availability_are_skipped(reports, ans
     result = answer("--require", "lost=0")
     assert (result.k, result.skipped) == (1, {alone})
     assert f"{alone} lost" in result.memo.answer
+
+
+def test_service_that_drops_its_standby_in_a_failover_has_lowered_k(reports, answer):
+    sweep(reports.root, AZURE | {"quorum": 1}, (0, 1))
+    drill = records.read(reports.root / reports.drill(1, **AZURE))
+    alone = Revealed(
+        manager="azure", settings=AZURE["settings"] | {"synchronous_standby_names": ""}
+    )
+    where = {"at_ns": 60 * records.NS_PER_S, "server": "db2.example:5432"}
+    drill.add(records.Setting(**where, durability="", replication=None, revealed=alone))
+    memo = answer().memo
+    assert memo.results["Now"].startswith("Commits wait for no standby")
+    assert "a failover lowered k" in memo.answer
+
+
+def test_standby_that_was_added_after_the_sweep_is_named(reports, answer):
+    reports.sweep()
+    name = reports.drill(1, followers=3)
+    assert f"with 2 standbys, but {name} saw 3" in answer().memo.answer
 
 
 def test_hidden_k_is_compared_with_the_k_in_force(tmp_path, capsys):

@@ -13,7 +13,7 @@ import pytest
 
 from orchestration.engines.base.programs import version_of
 from orchestration.engines.valkey.address import SENTINEL_PASSWORD_VARIABLE
-from orchestration.engines.valkey.client import ask
+from orchestration.engines.valkey.client import ask, ask_all
 from orchestration.engines.valkey.probe import ValkeyProbe
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.workload import PREFIX
@@ -254,7 +254,8 @@ def test_printed_grant_is_all_that_a_drill_and_its_cleanup_need(deployment):
     with closing(probe.connect(for_writes=True)) as session:
         session.write(3)
         assert session.read(0, 8) == {3}
-    assert ask(url, *probe.by_hand.split(), secret="own") == 1
+    commands = [line.split() for line in probe.by_hand.splitlines()]
+    assert ask_all(url, commands, secret="own")[-1] == 1
 
 
 @pytest.mark.parametrize(("login", "secret"), [("", SECRET), ("app@", "pass word")])
