@@ -11,7 +11,6 @@ from orchestration.errors import ExitCode
 from orchestration.report.document import Caution, Column, Document, Result, Table, words
 from orchestration.report.markup import literal
 from orchestration.runner.run_types import RunType
-from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import RunHeader, UnreadableRunError, read_manifest
 from orchestration.text import count, fixed, latency_decimals
@@ -61,14 +60,12 @@ def document(run: EstimateRun, estimate: Prices) -> Document:
         for name in ("p50", "p99")
     )
     behind = count(estimate.quorums[0].waiting_most, "commit")
-    is_hidden = recorded_engine(run.clusters[0].engine).hidden_quorum(run.revealed)
-    failover = "Promoting a read replica" if is_hidden else "An asynchronous failover"
     return Document(
         name=run.run,
         sentence=literal(estimate.sentence),
         results=[
             Result("Assumes", f"{run.assumed}."),
-            Result("Lag", f"Up to {behind}. {failover} can lose far more."),
+            Result("Lag", f"Up to {behind}. Promoting a lagging standby can lose far more."),
         ],
         table=Table(
             columns=[
