@@ -47,7 +47,11 @@ class UnderSentinel:
         # Only the servers' IDs can tell that this is the cluster of the drills.
         self.sweep_options = ("--attach", self._servers[first].url)
         self.variables = {}
-        always = {"Headline": r"^Send `WAIT 1` \(k=1\)", "New risk": "times out after 5 s"}
+        always = {
+            "Headline": r"^Send `WAIT 1` \(k=1\)",
+            "After a failover": "^Writes wait for 1 of 1 remaining",
+            "New risk": "times out after 5 s",
+        }
         self.before = always | {"Now": "no `WAIT`.* cannot see what the application"}
         self.after = always | {"Now": "`WAIT 1`.* cannot see what the application"}
 
