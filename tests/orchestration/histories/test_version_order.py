@@ -198,3 +198,14 @@ def test_unseen_writes_cost_no_search(outcome):
     assert check_register([*seen, got(1_999, 1_999, 1_999), *lost], steps=0).verdict is VALID
     assert check_order([*seen, got(1_999, 1_999, 1_999), *lost]).verdict is VALID
     assert check_register(lost, steps=0).verdict is VALID
+
+
+def test_read_that_may_have_seen_an_unknown_delete_is_undecided_at_the_step_limit():
+    history = [
+        did("write", "a", start=0, end=1, process=0, position=(1,)),
+        did("delete", None, start=2, end=None, process=1, outcome="unknown"),
+        did("delete", None, start=3, end=None, process=2, outcome="unknown"),
+        did("read", None, start=4, end=5, process=0),
+    ]
+    assert check_order(history).verdict == "valid"
+    assert check_order(history, steps=0).verdict == "unknown"
