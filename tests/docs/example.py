@@ -39,7 +39,6 @@ ALL = ("--seed=7", LINKS)
 # Each run with its folder in the example and its arguments.
 RUNS = {
     "sweep": (".", *ALL, "--rate=100", "--duration=10"),
-    "saturate": ("saturate", *ALL, "--k=0-2", "--slo=p99 < 20ms"),
     "chaos": ("chaos", *ALL, "--k=0-2", "--kills=60", "--faults=crash,isolate,zone"),
 }
 KEPT = {".csv", ".html", ".json", ".jsonl", ".md", ".png"}
@@ -69,6 +68,7 @@ def measure_scenes(scratch):
 
     latest = scratch / "reports" / "latest"
     scenes = {
+        "saturate": example_scenes.saturate_pgbench,
         "shop": example_scenes.sweep_shop,
         "shop-saturate": example_scenes.saturate_shop,
         "drill": example_scenes.drill_shop,
@@ -98,6 +98,7 @@ def draw():
     for folder in (
         *folders,
         "reports/example/default",
+        "reports/example/saturate",
         "reports/example/shop",
         "reports/example/shop-saturate",
         "reports/example/drill",
@@ -186,9 +187,9 @@ def with_run(folder, page):
 
 
 def with_searches(page):
-    store, heading, application = page.partition("## An application")
+    database, heading, application = page.partition("## An application")
     return (
-        with_run(EXAMPLE / "saturate", store)
+        with_run(EXAMPLE / "saturate", database)
         + heading
         + with_run(EXAMPLE / "shop-saturate", application)
     )

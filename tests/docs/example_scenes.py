@@ -1,4 +1,4 @@
-"""The examples that need more than one command: the shop on PostgreSQL, and the live page."""
+"""The examples that run on PostgreSQL, and the live page."""
 
 import os
 import shutil
@@ -33,6 +33,10 @@ CLICKS = (
 )
 # Long enough for each state to show in the charts.
 CLICK_INTERVAL_MS = 4_000
+
+
+def saturate_pgbench(scratch):
+    subprocess.run(["bash", "-c", script_of("throughput", "A database")], cwd=scratch, check=True)
 
 
 def sweep_shop(scratch):
