@@ -1,11 +1,12 @@
 """docs/upgrading.md begins with the version that this is."""
 
-import re
-
 from kv_app import __version__
-from tests.docs.pages import ROOT
+from tests.docs.pages import ROOT, table_after
+
+PAGE = ROOT / "docs" / "upgrading.md"
 
 
 def test_newest_release_is_this_version():
-    page = (ROOT / "docs" / "upgrading.md").read_text(encoding="utf-8")
-    assert re.findall(r"^## (\d\S+)", page, re.MULTILINE)[0] == __version__
+    page = PAGE.read_text(encoding="utf-8")
+    assert page.startswith(f"# Upgrading to {__version__}\n")
+    assert table_after(PAGE, "Versions")[0][0] == __version__
