@@ -1,5 +1,6 @@
 """The page of ``quorumeter web``, used as a teacher and a class would."""
 
+import json
 import re
 
 import pytest
@@ -54,6 +55,24 @@ def overlapping_labels(page):
     )
 
 
+def assert_each_line_shows_its_own_column(path, new_page):
+    """Replaces the measurements in a saved page with one second whose values all differ."""
+    text = path.read_text("utf-8")
+    stored = re.search(r'<script id="saved".*?>(.*?)</script>', text)[1]
+    state = json.loads(stored) | {"range": [0, 2], "seconds": [[1, 11, 22, 33, 44, 55, 66, 77]]}
+    path.write_text(text.replace(stored, json.dumps(state)), "utf-8")
+    legends = new_page(path.as_uri(), offline=True).locator(".plot .legend span").all_inner_texts()
+    assert dict(re.findall(r"(\w[\w ]*): (\d+)", "\n".join(legends))) == {
+        "p50": "11",
+        "p99": "22",
+        "predicted p50": "33",
+        "acknowledged": "44",
+        "unknown": "55",
+        "refused": "66",
+        "in flight": "77",
+    }
+
+
 def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
     with playing(tool) as web:
         page = new_page(web.page)
@@ -105,6 +124,7 @@ def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
     expect(saved.locator("[data-name=p50]")).to_be_visible()
     expect(saved.get_by_role("button")).to_have_count(0)
     assert tool.run(*saved.locator("pre").inner_text().split()[1:], "--dry-run").returncode == 0
+    assert_each_line_shows_its_own_column(tmp_path / "saved.html", new_page)
 
 
 def test_class_watches_what_the_teacher_does_in_locusts_tab(tool, new_page):

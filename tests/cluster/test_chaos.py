@@ -7,13 +7,17 @@ import re
 import signal
 import socket
 import sys
+from collections import defaultdict
+from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 import psutil
 import pytest
 
+from orchestration.commands.chaos.plan import CLIENTS
 from orchestration.engines.base import faults
+from orchestration.histories.files import read_history
 from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.tool import run_folder
@@ -44,6 +48,17 @@ def summary_of(out):
     return dict(json.loads((run_folder(out) / "summary.json").read_text("utf-8")))
 
 
+def highest_rate_per_s(out):
+    """The rate if all clients kept the shortest interval between two writes in the history."""
+    (history,) = run_folder(out).glob("histories/*")
+    starts_ns = defaultdict(list)
+    for operation in read_history(history):
+        if operation.kind == "write":
+            starts_ns[operation.process].append(operation.start_ns)
+    pairs = (pair for own in starts_ns.values() for pair in pairwise(sorted(own)))
+    return CLIENTS * 1e9 / min(later - earlier for earlier, later in pairs)
+
+
 @pytest.mark.smoke
 def test_short_run_fails_over_without_data_loss(tool, tmp_path):
     """On a busy machine the crash may meet no write in flight; then the verdict is unknown."""
@@ -53,6 +68,7 @@ def test_short_run_fails_over_without_data_loss(tool, tmp_path):
     (outcome,) = json.loads(done.stdout)["goods"]
     assert (outcome["faults"] + outcome["idle"], outcome["lost"]) == (1, 0)
     assert (outcome["acknowledged"] > 0, outcome["history"]) == (True, "valid")
+    assert 60 < highest_rate_per_s(tmp_path) <= 100
 
 
 def test_leaders_that_crash_or_are_partitioned_lose_no_acknowledged_write(tool, tmp_path):

@@ -60,6 +60,27 @@ def test_options_of_other_runs(arguments, tmp_path):
     assert ignored_options(arguments, tmp_path) == []
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("arguments", "option", "values"),
+    [
+        (["sweep"], "--threshold", ["p99<7ms", "errors<3%"]),
+        (["drill", ADDRESSES["postgres"]], "--require", ["lost=0", "downtime<7s"]),
+        (["drill", "--app", "true", *SITE], "--require", ["lost=0", "app_downtime<7s"]),
+        (["rehearse", "--app", "true", *SITE], "--require", ["lost=0", "app_downtime<7s"]),
+    ],
+    ids=["sweep", "drill", "drill --app", "rehearse"],
+)
+def test_every_repetition_of_a_limit_is_in_the_plan(arguments, option, values):
+    def plan(*chosen):
+        limits = [f"{option}={value}" for value in chosen]
+        code, printed, _ = outcome([*arguments, *limits, "--dry-run", "--json"])
+        assert code == 0
+        return printed
+
+    assert plan(*values) not in [plan(value) for value in values]
+
+
 @pytest.mark.parametrize("workload", [["--pgbench", "tpcb-like"], ["-f", CHECKOUT]], ids=min)
 def test_options_of_a_users_workload(workload, require_server, tmp_path):
     require_server("postgres")

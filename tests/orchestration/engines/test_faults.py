@@ -48,6 +48,17 @@ def wait_whole(cluster):
         time.sleep(0.02)
 
 
+def assert_no_follower_bypasses_its_link(engine, cluster):
+    """A follower that connects to its leader directly has no delay, and cannot be partitioned."""
+    before = list(cluster.chunks())
+    with client_of(engine, cluster.leader_url) as client:
+        assert "committed" in client.ask("write", "relayed", "value")
+    wait_until(
+        lambda: all(now > then for now, then in zip(cluster.chunks(), before, strict=True)),
+        "a link has carried nothing",
+    )
+
+
 def shared_memory_of(node):
     """The files in /dev/shm that a node's server uses."""
     maps = psutil.Process(node.server.pid).memory_maps()
@@ -92,6 +103,8 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
             wait_whole(cluster)
             assert cluster.contents(cluster.leader_url)[f"key {number}"] == fault
             assert cluster.quorum().k == 1
+        if engine.promotes[0] != "own":  # members that elect can have links that stay idle
+            assert_no_follower_bypasses_its_link(engine, cluster)
         assert cluster.compare().status == "match"
         shared += shared_memory_of(cluster.nodes[0])
         faults.begin("crash", cluster, cluster.nodes[0])

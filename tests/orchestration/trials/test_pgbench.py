@@ -142,9 +142,10 @@ def test_scripts_are_weighted_and_failures_counted_by_kind(run_trial, script):
 
 def test_waiting_for_a_client_is_latency_and_leaves_a_backlog(run_trial, script):
     slow = script("SELECT pg_sleep(0.05);")
-    scenario = scenario_of(slow, options="-c 1", rate_per_s=1.0, warmup_s=0.0, duration_s=600.0)
+    scenario = scenario_of(slow, options="-c 1", rate_per_s=1.0, warmup_s=0.0, duration_s=10.0)
     # As in `saturate`, the trial has its own rate and duration.
     result = run_trial(scenario, rate_per_s=200.0, duration_s=0.4)
+    assert result.measured_s < 5
     histograms = result.operations["script.sql"].histograms
     assert histograms["service"].upper_percentiles_ns([100])[0] > 200e6
     assert (

@@ -520,6 +520,16 @@ def test_time_in_which_a_read_hangs_is_a_delay(drill, database, monkeypatch):
     assert reads.longest_ms >= 200
 
 
+def test_time_until_a_write_is_visible_excludes_its_own_latency(drill, database):
+    replica = Database()
+    replica.rows = database.rows
+    database.on_write = lambda _session: time.sleep(0.3)
+    with drill(replica=replica) as running:
+        running.until(lambda: replica.sessions)
+        running.more_writes(15)
+    assert min(reads_of(running.run).delays_ms) < 300
+
+
 def test_slow_read_that_finds_its_write_counts_and_drops_no_other(drill, database):
     replica = Database()
     replica.rows = database.rows

@@ -327,10 +327,13 @@ def estimate(cluster, monkeypatch, capfd):
 
 @pytest.mark.usefixtures("writer")
 @pytest.mark.parametrize("ack", [*POSTGRES.acks])
-def test_every_k_waits_for_the_links(estimate, ack):
+def test_every_k_waits_for_the_links(estimate, ack, tmp_path):
     """However quick the standbys are, whatever they have to do."""
     code, estimated_waits, _ = estimate("--ack", ack)
     assert code == 0
+    level = {"memory": "remote_write", "fsync": "on", "apply": "remote_apply"}[ack]
+    (report,) = tmp_path.glob("reports/estimate/*/report.md")
+    assert re.search(f"Assumes.*synchronous_commit = {level}", report.read_text("utf-8"))
     assert [quorum["k"] for quorum in estimated_waits["quorums"]] == [1, 2, 3]
     waits_ms = [quorum["wait_ms"]["p50"] for quorum in estimated_waits["quorums"]]
     assert waits_ms == sorted(waits_ms)

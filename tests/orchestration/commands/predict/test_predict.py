@@ -101,6 +101,17 @@ def test_the_engine_supplies_the_nouns_and_the_delay_model(capsys):
     assert not {"leader", "leader's", "follower", "followers"} & set(text.split())
 
 
+def test_a_log_in_order_delays_acknowledgments_and_raises_the_loss():
+    """At k=0, a failover loses the writes of the time that k=1 would have waited."""
+    links = ("--followers", "2", "--delay", "0:100", "--writes-per-s", "1000")
+    independent, in_order = predicted(*links), predicted(*links, "--engine", "postgres")
+    for at_0, at_1, _ in (independent, in_order):
+        mean_wait_s = 1 / at_1["commits_per_s_per_row"]
+        assert at_0["lost"]["leader"] == pytest.approx(1_000 * mean_wait_s, rel=0.03)
+    assert independent[0]["lost"]["leader"] == pytest.approx(100 / 3, rel=0.01)
+    assert in_order[0]["lost"]["leader"] > 2 * independent[0]["lost"]["leader"]
+
+
 def test_only_quorums_that_the_engine_supports_are_offered(capsys):
     options = ("--engine", "mariadb", "--delay", "a=1,b=5,c=9")
     assert [row["k"] for row in predicted(*options)] == [0, 1]

@@ -328,6 +328,12 @@ def test_comparison(tmp_path, capsys, base, new, expected):
     assert (fault["verdict"], code) == expected
 
 
+@pytest.mark.parametrize(("options", "code"), [([], 2), (["--margin=100%"], 0)])
+def test_margin_decides_whether_more_lost_writes_are_similar(tmp_path, options, code):
+    folders = [save(tmp_path / str(lost), {"crash": storing(lost=lost)}) for lost in (20, 36)]
+    assert run(["compare", *map(str, folders), "--fail-on-regression", *options]) == code
+
+
 @pytest.mark.parametrize("trouble", ["redirect", "exception", "no-response"])
 def test_reads_fail_and_hang_as_in_a_drill(tmp_path, trouble):
     """Commits block from 5 s to 10 s, and reads of the stock stop at 6 s."""

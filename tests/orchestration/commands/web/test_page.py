@@ -150,6 +150,13 @@ def test_row_has_no_write_of_another_setting(turns):
     assert rows.keys() >= {k for k, seconds in turns if seconds >= 5}
 
 
+def test_a_second_has_its_values_in_the_order_that_the_charts_read():
+    board = PageModel(KV, Sweep(["--followers", "3"]))
+    board.observe(view(2), Offered(50), 0)
+    board.add(Second({20_000_000: 90, 80_000_000: 10}, 3, 4, 5, 80_000_000), 2)
+    assert board.state(2)["seconds"][-1] == pytest.approx([2, 20, 80, 50, 100, 3, 4, 5], rel=0.02)
+
+
 @pytest.mark.usefixtures("posix_quoting")
 def test_outage_is_marked_and_has_no_response_time():
     board = PageModel(KV, Sweep(["--followers", "3"]))
