@@ -32,7 +32,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.incidents import incidents, mix_warnings
-from orchestration.report.markup import literal, printable
+from orchestration.report.markup import literal
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
@@ -299,18 +299,8 @@ def _set_axes(axes: Axes, summary: SaturationSummary) -> None:
 def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
     low, high = axes.get_ylim()
     axes.set_ylim(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM))
-    axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls=(0, (6, 3)), zorder=1)
-    axes.annotate(
-        f"SLO: {printable(sections.shortened(summary.objective, 40))}",
-        (0.01, summary.limit_ms),
-        xycoords=("axes fraction", "data"),
-        xytext=(0, 5),
-        textcoords="offset points",
-        color=GREY,
-        size=12,
-        bbox={"facecolor": "white", "edgecolor": "none", "pad": 1, "alpha": 0.8},
-        zorder=5,
-    )
+    # The title states the SLO. A label beside its line would hide the points that matter most.
+    axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls="--", zorder=1, label="SLO")
 
 
 # --------------------------------------------------------------------------------------------------
