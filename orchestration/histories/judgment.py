@@ -32,6 +32,7 @@ from orchestration.histories.sessions import (
     find_endings,
     search_losses,
 )
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -159,17 +160,12 @@ def _initial_writes(operations: Sequence[Operation], initial: Value) -> list[Ope
 def lost(endings: Endings) -> str:
     """Return "1 of 30 acknowledged writes was lost"."""
     verb = "was" if 1 in {len(endings.lost), endings.judged} else "were"
-    return f"{len(endings.lost):,} of {_count(endings.judged, 'acknowledged write')} {verb} lost"
-
-
-def _count(number: int, noun: str) -> str:
-    # Not from `orchestration.text`: this package imports nothing else, so that it can be copied.
-    return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
+    return f"{len(endings.lost):,} of {count(endings.judged, 'acknowledged write')} {verb} lost"
 
 
 def _why_undecided(findings: RegisterFindings | SessionFindings | OrderFindings) -> str:
     if isinstance(findings, RegisterFindings):
-        keys = _count(len(findings.undecided), "key")
+        keys = count(len(findings.undecided), "key")
         return f"the search reached its step limit with {keys} still undecided"
     if isinstance(findings, SessionFindings):
         return "the search for an order of the writes reached its step limit"
@@ -194,7 +190,7 @@ def _without_violation(
             "Record reads as well"
         )
     number, noun = (findings.reads, "read") if findings.reads else (compared, "compare-and-set")
-    checked = f"{_count(number, noun)} checked"
+    checked = f"{count(number, noun)} checked"
     if isinstance(findings, RegisterFindings):
         reason = f"every key is linearizable ({checked})"
     elif isinstance(findings, OrderFindings):
@@ -202,7 +198,7 @@ def _without_violation(
     else:
         reason = f"read-your-writes and monotonic reads hold for every client ({checked})"
         if findings.stale:
-            stale = _count(findings.stale, "stale read")
+            stale = count(findings.stale, "stale read")
             reason += f". The history contains {stale}, which the session model allows"
     return Verdict.VALID, reason
 

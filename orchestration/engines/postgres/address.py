@@ -24,10 +24,10 @@ Parameters = dict[str, str]
 
 DEFAULT_PORT: Final = "5432"
 LARGEST_PORT: Final = 65_535
-# The parameters that list servers, with one entry for each.
 _UNSAFE_OPTIONS = (
     "PGOPTIONS contains a password, which would be stored with the address. Remove it."
 )
+# The parameters that list servers, with one entry for each.
 _SERVER_LISTS: Final = ("host", "hostaddr", "port")
 _ACCEPT_PRIMARY: Final = ("any", "primary", "read-write")
 
