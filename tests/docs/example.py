@@ -1,6 +1,6 @@
 """`nox -s example`: measures reports/example again, and writes its results into the pages.
 
-That takes half an hour on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
+That takes 45 minutes on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
 ``--draw`` only rebuilds the reports and the pages from the stored runs.
 """
 

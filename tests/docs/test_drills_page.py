@@ -45,6 +45,7 @@ def test_worked_example_has_the_figures_of_its_run():
     bounds = "downtime_at_least_s", "downtime_at_most_s"
     times_s = [outage[name] for name in ("start_s", "end_s", "downtime_s")]
     times_s += [result[name] for result in (stock, application) for name in bounds]
+    times_s.append(application["downtime_s"])
     example = REFERENCE.read_text("utf-8").partition("## Requirements")[0]
     assert re.findall(r"\d+\.\d\d", example) == [f"{time_s:.2f}" for time_s in times_s]
     assert f"{summary['acknowledged']:,} acknowledged" in example
