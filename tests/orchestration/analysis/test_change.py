@@ -202,6 +202,7 @@ def test_interval_of_a_change_covers_the_truth(trials, spread):
 
 
 @pytest.mark.parametrize("trials", [3, 5, 10])
+@pytest.mark.extended
 def test_interval_of_skewed_percentiles_covers_the_truth(trials):
     """At least 93% too where the per-trial values are p99s of lognormal response times."""
     rng = np.random.default_rng(24)
@@ -218,6 +219,7 @@ def test_interval_of_skewed_percentiles_covers_the_truth(trials):
     ("k", "writes", "trials", "calibrating"),
     [(1, 2_000, 20, 20), (2, 1_600, 10, 10), (3, 400, 10, 10), (4, 400, 10, 10), (5, 400, 10, 10)],
 )
+@pytest.mark.extended
 def test_median_that_is_a_tenth_slower_is_declared(k, writes, trials, calibrating):
     """With delays of 0:20, 9 in 10 comparisons detect it (ten for each of five calibrations)."""
     rng = np.random.default_rng(41)

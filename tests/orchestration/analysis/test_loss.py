@@ -37,6 +37,7 @@ def lost_per_fault(k, survivors, writes_per_ms=10, faults=3_000):
 @pytest.mark.parametrize(
     ("k", "survivors"), [(0, [0, 1, 2, 3]), (0, [3]), (1, [2, 3]), (2, [2, 3]), (3, [3])]
 )
+@pytest.mark.extended
 def test_predicted_exposure_matches_simulated_loss(k, survivors):
     assert exposed_ms(LINKS, k, survivors) == pytest.approx(lost_per_fault(k, survivors), rel=0.03)
 

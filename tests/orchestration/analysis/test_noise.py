@@ -26,6 +26,7 @@ def share_beyond(runs, confidence, rng, tries):
 
 
 @pytest.mark.parametrize("runs", [2, 3, 5, 10, 20])
+@pytest.mark.extended
 def test_calibration_is_exceeded_at_its_stated_rate(runs):
     """Of 3,000 pairs of identical runs, 5% exceed it, for any number of calibration runs.
 

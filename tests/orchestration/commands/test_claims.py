@@ -68,6 +68,7 @@ def zones_in(pattern, text):
     return {zone for names in re.findall(pattern, text) for zone in re.findall(r"\b[abc]\b", names)}
 
 
+@pytest.mark.extended
 def test_predict(cases, monkeypatch):
     # The worst case for the wording, and much faster than the simulation.
     monkeypatch.setattr(predict, "exposed_ms", lambda *_: 0.0)

@@ -277,6 +277,7 @@ def test_every_condition_has_a_change_and_every_free_name_is_a_condition():
         and not (name.startswith("advise") and change.field == "acks")
     ],
 )
+@pytest.mark.extended
 def test_condition_is_named_unless_it_is_free_or_unknown(tmp_path, monkeypatch, name, change):
     command, given = COMMANDS[name], dict(change.given)
     base = command.make_run(tmp_path / "base", change.source, given)

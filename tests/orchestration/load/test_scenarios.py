@@ -195,6 +195,7 @@ def settings_of(folder, *options, body=""):
         ("host = 'http://127.0.0.1:1'", ["-H", "http://127.0.0.1:2"], "http://127.0.0.1:2"),
     ],
 )
+@pytest.mark.extended  # it starts Locust
 def test_host_is_the_option_or_that_of_the_class_or_composes_leader(body, options, host, tmp_path):
     assert settings_of(tmp_path, *options, body=body) == [host, "100.0"]
 
@@ -203,6 +204,7 @@ def test_host_is_the_option_or_that_of_the_class_or_composes_leader(body, option
     "arguments",
     [["checkout.py", "--engine", "postgres"], ["checkout.py"], ["writes.py", "--engine", "valkey"]],
 )
+@pytest.mark.extended  # it starts Locust
 def test_other_databases_have_no_default_host(arguments, tmp_path):
     name, *options = arguments
     done = locust("-f", str(LOCUSTFILES / name), "--headless", *options, folder=tmp_path)
@@ -210,6 +212,7 @@ def test_other_databases_have_no_default_host(arguments, tmp_path):
     assert "No host was specified" in done.stderr
 
 
+@pytest.mark.extended  # it starts Locust
 def test_rate_counts_as_chosen_wherever_it_is_set(tmp_path):
     """Even if it equals the default."""
     assert settings_of(tmp_path, "-u", "5")[1] == "0.0"

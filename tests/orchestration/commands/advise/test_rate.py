@@ -50,7 +50,7 @@ def overloaded(reports, rate):
 
 
 @pytest.fixture
-def advise(reports, capsys):
+def advise(reports, capsys, no_charts):  # noqa: ARG001 - a fixture
     def run(*options):
         exit_code = run_command(["advise", "--out", str(reports.root), *options])
         return exit_code, " ".join(capsys.readouterr().out.split())

@@ -114,6 +114,7 @@ def test_table_says_what_still_fails(tmp_path, share, down_s, text):
         (Behavior(), "app_lost=0", 2),
     ],
 )
+@pytest.mark.usefixtures("no_charts")
 def test_only_a_requirement_permits_wrong_writes(tmp_path, behavior, require, exit_code):
     assert run(["report", str(save(tmp_path, {"crash": behavior}, require))]) == exit_code
     failures = ET.parse(tmp_path / "junit.xml").findall(".//failure")  # noqa: S314 - our own file

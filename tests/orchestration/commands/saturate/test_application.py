@@ -110,6 +110,7 @@ def true_limit(write_share, limit_s):
 
 
 @pytest.mark.parametrize(("write_share", "limit_s"), [(0.75, 0.2), (0.75, 0.5), (0.1, 0.5)])
+@pytest.mark.extended
 def test_the_search_finds_the_limit_of_a_hot_row(tmp_path, scenario, write_share, limit_s):
     """With few writes the mean stays below the limit, and only their backlog shows an overload."""
     ratios = []

@@ -82,6 +82,7 @@ def carried_out(scenario, outcome):
 
 
 @pytest.mark.parametrize("trials", [3, 5, 10, 20])
+@pytest.mark.extended
 def test_a_few_distorted_trials_do_not_cost_a_k_its_latencies(trials):
     """With 3 of 100 trials distorted by chance, 99% of sweeps have all six k ok, however long.
 
