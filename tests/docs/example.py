@@ -43,7 +43,7 @@ RUNS = {
 }
 KEPT = {".csv", ".html", ".json", ".jsonl", ".md", ".png"}
 # No report is drawn from these.
-LEFT_OUT = {"cells.jsonl", "set_aside.jsonl", "perf_summary.json", "index.html"}
+LEFT_OUT = {"cells.jsonl", "perf_summary.json", "index.html"}
 REQUEST_LOG = "application/requests.jsonl"
 BEGIN, END = "<!-- written by nox -s example -->", "<!-- to here -->"
 
@@ -87,6 +87,7 @@ def measure_scenes(scratch):
 def keep(run, folder):
     """Copy the files of a run into the example."""
     folder.mkdir(exist_ok=True)
+    (folder / "set_aside.jsonl").unlink(missing_ok=True)  # only a run with repeated trials has it
     for path in run.iterdir():
         if path.suffix in KEPT and path.is_file():
             shutil.copyfile(path, folder / path.name)
