@@ -64,6 +64,20 @@ def test_rehearsal_keeps_its_results(reported):
     assert_contains(new, old)
 
 
+def test_rehearsal_with_the_applications_writes_keeps_its_results(reported):
+    """Its failovers interrupted no commit, so they do not show that retries are safe."""
+    old, new = reported("f8e61800/rehearsal.zip", code=99)
+    for fault in old["faults"]:
+        if fault["fault"] in {"crash", "read-only", "dead-host"}:
+            fault["app_duplicates"] = None
+    assert_contains(new, old)
+
+
+def test_drill_without_server_identities_keeps_its_results(reported):
+    old, new = reported("f8e61800/drill.zip")
+    assert_contains(new, old)
+
+
 def test_request_log_keeps_its_results_and_gains_an_interval(reported):
     old, new = reported("d3518381/drill.zip")
     assert_contains(new, old)

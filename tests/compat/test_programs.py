@@ -124,7 +124,7 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
 
 
 @pytest.mark.parametrize(
-    "version", ["b25db94", "7f12491", "af77791e", "31069aee", "d3518381", "28a35b7f"]
+    "version", ["b25db94", "7f12491", "af77791e", "31069aee", "d3518381", "28a35b7f", "f8e61800"]
 )
 def test_every_option_is_there_with_its_values(version):
     """By what `--help` of each command said."""

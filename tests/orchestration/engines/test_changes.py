@@ -6,6 +6,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -35,9 +36,12 @@ on_postgres = pytest.mark.engines("postgres")
 NAMES = "synchronous_standby_names"
 KILLED = """
 import os, sys
-from tests.orchestration.clusters import cluster_of
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.spec import Attached, ClusterSpec
+from orchestration.engines.lifecycle import create_cluster
 engine, url, secret, k = sys.argv[1:]
-cluster = cluster_of(engine, url=url, secret=secret, say=lambda text: print(text, flush=True))
+context = ClusterContext(secret=secret, say=lambda text: print(text, flush=True))
+cluster = create_cluster(ClusterSpec(engine=engine, location=Attached(url)), context)
 cluster.start()
 cluster.set_quorum(int(k))
 os.kill(os.getpid(), 9)
@@ -84,10 +88,10 @@ def other_k(theirs):
     return int(OTHER_K[theirs.engine.name])
 
 
-def kill_at(theirs, k):
-    """Return what the run had printed."""
+def kill_at(theirs, k, source=ROOT):
+    """Return what the run had printed. It imports Quorumeter from the folder `source`."""
     command = [sys.executable, "-c", KILLED, theirs.engine.name, theirs.leader_url, SECRET, str(k)]
-    killed = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True)
+    killed = subprocess.run(command, cwd=source, check=False, stdout=subprocess.PIPE, text=True)
     assert killed.returncode == -signal.SIGKILL
     return killed.stdout
 
@@ -179,6 +183,19 @@ def test_statement_that_the_network_delays_has_no_effect_after_the_cleanup(their
         cluster.stop()
         delayed.append("due")
         wait_until(lambda: "sent" in delayed and not proxy._sockets, "its connection's end")
+
+
+@pytest.mark.parametrize("has_journal", [True, False])
+def test_record_of_version_0_6_0_is_honored(theirs, new_machine, tmp_path, has_journal):
+    """The archive has that version's `orchestration.engines`, and what it imports."""
+    before = snapshot(theirs)
+    shutil.unpack_archive(ROOT / "tests/compat/f8e61800/engines.zip", tmp_path)
+    kill_at(theirs, other_k(theirs), source=tmp_path)
+    assert snapshot(theirs) != before
+    if not has_journal:
+        new_machine()
+    started(theirs).stop()
+    assert snapshot(theirs) == before
 
 
 @pytest.mark.engines("postgres", "mariadb")
