@@ -241,7 +241,7 @@ def _rates_table(run: Run, summary: SaturationSummary, objective: Threshold) -> 
 # Throughput against latency, all k on one chart: a store sustains what lies left of the bend.
 
 ROOM = 1.35
-LEGEND_COLUMNS = 6
+LEGEND_COLUMNS = 7  # the default quorums and the SLO
 
 
 def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
@@ -265,6 +265,7 @@ def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
             frameon=False,
             columnspacing=1,
             handlelength=1,
+            handletextpad=0.4,
         )
     return figure
 
