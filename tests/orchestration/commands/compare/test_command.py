@@ -5,8 +5,10 @@ import json
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.commands.compare import command
 from orchestration.commands.compare.metrics import FIGURES
 from orchestration.commands.compare.noise import NoiseFloor
+from orchestration.commands.compare.report import RUN_COLOURS
 from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated, simulated_search
 
@@ -172,6 +174,15 @@ def test_out_receives_the_files(base, slower, tmp_path, capsys):
         *("percentile_spectra.png", "percentile_spectra.svg"),
     ]
     assert str(out / "comparison.html") in capsys.readouterr().err
+
+
+def test_the_curve_of_a_slower_new_run_is_the_higher_one(base, slower, tmp_path, monkeypatch):
+    pages = []
+    monkeypatch.setattr(command, "write_comparison", lambda page, *_: pages.append(page))
+    assert run(["compare", str(base), str(slower), "--out", str(tmp_path / "out")]) == 0
+    (chart,) = (chart for chart in pages[0].charts if chart.name == "percentile_spectra")
+    highest_ms = {line.get_color(): max(line.get_ydata()) for line in chart.draw().axes[0].lines}
+    assert highest_ms[RUN_COLOURS["NEW"]] > 1.3 * highest_ms[RUN_COLOURS["BASE"]]
 
 
 @pytest.mark.parametrize("missing", [0, 1])

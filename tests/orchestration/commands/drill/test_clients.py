@@ -530,6 +530,17 @@ def test_time_until_a_write_is_visible_excludes_its_own_latency(drill, database)
     assert min(reads_of(running.run).delays_ms) < 300
 
 
+def test_each_read_counts_once_however_often_the_counts_are_saved(drill, database, monkeypatch):
+    monkeypatch.setattr(reader, "SAVE_NS", 0)
+    replica = Database()
+    replica.rows = database.rows
+    with drill(replica=replica) as running:
+        running.until(lambda: replica.sessions)
+        running.more_writes(20)
+    assert len([*running.run.events(Reads)]) > 2
+    assert 0 < reads_of(running.run).writes <= len(database.rows)
+
+
 def test_slow_read_that_finds_its_write_counts_and_drops_no_other(drill, database):
     replica = Database()
     replica.rows = database.rows

@@ -172,6 +172,17 @@ def test_wake_up_of_the_sender_is_part_of_the_wait():
     assert np.median(waits(looks).wait_s) == pytest.approx(0.002, abs=0.0001)
 
 
+def test_each_k_names_the_standby_that_usually_completes_it():
+    """Standby b takes 5 ms. Standby a takes 2 ms, but 9 ms for every fourth commit."""
+    wait_s = np.tile([[0.002, 0.002, 0.002, 0.009], [0.005] * 4], 100)
+    observed = Waits(40.0, np.arange(400) / 10, wait_s, [False, False])
+    estimated = estimate_costs(observed, ["a", "b"], "fsync", UNKNOWN)
+    rates = [quorum.commits_per_s_per_client for quorum in estimated.quorums]
+    assert rates == pytest.approx([1 / 0.00275, 1 / 0.006])
+    page = document(SimpleNamespace(run="", quorum_in_force=0, assumed="", notes=[]), estimated)
+    assert page.table.columns[-1].texts[:2] == ["a (75%)", "b (75%)"]
+
+
 def test_standby_without_an_acknowledgment_has_no_estimate():
     """The others have one; k that need it hang."""
     commits = np.arange(10_000, 9_000_000, 10_000)
