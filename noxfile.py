@@ -384,7 +384,7 @@ CAMPAIGNS = {
     "catchup": "Wipe a follower's disk under load and monitor the leader (15 minutes, or --short).",
     "soak": "Monitor memory, disk and errors under sustained load (60 minutes, or --short).",
     "fuzz": "Fuzz the HTTP API and the replication channel (15 minutes, or --short).",
-    "verdicts": "Check that `quorumeter chaos` detects planted bugs (15 minutes, or --short).",
+    "verdicts": "Check that `quorumeter chaos` detects planted bugs (25 minutes, or --short).",
     "mutants": "Check that the tests detect bugs planted in a copy of the store (accepts --short).",
     "random_mutants": "Mutate random lines and see which the tests catch (40 minutes, or --short).",
     "forecasts": "Compare `quorumeter predict` with measurements (90 minutes, or --short).",

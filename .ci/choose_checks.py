@@ -42,7 +42,7 @@ CHECKS: Final = (
     Check("catchup", 3, "kv_app/replication campaigns/catchup"),
     Check("fuzz", 3, "kv_app/api kv_app/server campaigns/fuzz"),
     Check("bench", 4, "tests/bench"),
-    Check("verdicts", 3, "commands/chaos histories/ campaigns/verdicts campaigns/mutations"),
+    Check("verdicts", 4, "commands/chaos histories/ campaigns/verdicts campaigns/mutations"),
     Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),

@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 SEEDS = 10
-KILLS = 5
-LIMIT_S = 300.0
+LIMIT_S = 900.0
 WORKERS = 2
 MOST_OPERATIONS = 3
 
@@ -50,6 +49,7 @@ class Build(NamedTuple):
         verdict: what has to be said of it.
         mutation: what is broken; None if it is sound.
         rule: of promotion.
+        kills: the failovers of one run.
     """
 
     name: str
@@ -57,12 +57,14 @@ class Build(NamedTuple):
     verdict: str
     mutation: Mutation | None = None
     rule: str = "quorum"
+    kills: int = 5
 
 
 BUILDS = (
     Build("sound", 1, "valid"),
     Build("acknowledges too early", 1, "violated", TOO_EARLY),
-    Build("forgets a node's log", 1, "violated", FORGETFUL),
+    # This loses a write only if the forgotten node has its only copy, which is seldom the case.
+    Build("forgets a node's log", 1, "violated", FORGETFUL, kills=20),
     *(
         Build("promotes the most advanced follower", k, "violated", rule="most-received")
         for k in (1, 2, 3)
@@ -111,7 +113,7 @@ def run(stage: Stage, tree: Path, attempt: Try) -> tuple[str, int]:
     build = attempt.build
     out = stage.folder / "out" / f"{build.name}-{build.k}-{attempt.seed}".replace(" ", "-")
     # Messages in flight from a crashed leader still arrive, but not if its zone has failed.
-    arguments = ("--k", str(build.k), "--kills", str(KILLS), "--faults", "zone")
+    arguments = ("--k", str(build.k), "--kills", str(build.kills), "--faults", "zone")
     more = (
         "--rule",
         build.rule,
@@ -134,8 +136,8 @@ def run(stage: Stage, tree: Path, attempt: Try) -> tuple[str, int]:
         raise Violation(f"{build.name} was not judged.", process.stderr.splitlines())
     summary: dict[str, Any] = json.loads(process.stdout)
     (parts,) = out.glob("*/*/parts.jsonl")
-    witness = json.loads(parts.read_text().splitlines()[0])["witness"]
-    return summary["verdict"], len(witness)
+    witnesses = [json.loads(line)["witness"] for line in parts.read_text().splitlines()]
+    return summary["verdict"], max(map(len, witnesses))
 
 
 def main() -> None:
