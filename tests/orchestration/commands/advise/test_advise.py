@@ -55,7 +55,7 @@ from tests.orchestration.commands.advise.local_runs import (
 )
 from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
-from tests.orchestration.report import simulated
+from tests.orchestration.report import simulated, simulated_search
 from tests.orchestration.report.simulated import sweep, write_run
 from tests.orchestration.report.simulated_search import goal, limited, queue, rows
 from tests.orchestration.report.simulated_search import write_run as write_search
@@ -655,10 +655,13 @@ def test_split_brain_is_no_short_outage():
     assert with_rounds(rounds, 0, "outage<60s").options[0].answer == "unknown"
 
 
-def test_throughput_that_the_machine_limited_stays_a_lower_bound():
-    example = Path(__file__).parents[4] / "reports" / "example"
+def test_throughput_that_the_machine_limited_stays_a_lower_bound(tmp_path):
+    goal = simulated_search.goal([1])
+    rows = simulated_search.rows(goal, {1: simulated_search.queue(1_000)})
+    busy = [row | {"stamp": "machine-bound", "reason": "busy"} for row in rows]
+    search = read_search(simulated_search.write_run(tmp_path, goal, busy))
     conditions = Conditions(**KNOWN | {"requirements": parse("rate>=100000/s", "--require")})
-    advised = advise([read_run(example)], [], conditions, [read_search(example / "saturate")])
+    advised = advise([measured()], [], conditions, [search])
     limited = [
         option for option in advised.options if option.sustained and option.sustained.limited_by
     ]

@@ -73,7 +73,8 @@ def test_run_is_drawn_the_same_again(folder):
         for _ in range(2)
     )
     assert first == second
-    assert b">SLO: p99 &lt; 50ms</text>" in first[-1]
+    assert b">SLO</text>" in first[-1]
+    assert b"p99 &lt; 50ms" in first[-1]
 
 
 def test_runs_are_distinguished(folder, tmp_path):
