@@ -55,3 +55,8 @@ def test_estimate_of_nothing_is_refused(bad):
     """No value and values that are not finite raise instead of giving a NaN."""
     with pytest.raises(ValueError, match="finite"):
         estimate(bad)
+
+
+def test_a_least_value_cuts_an_interval_but_creates_none():
+    assert Estimate(1.0, (-2.0, 4.0)).not_below(0.0) == Estimate(1.0, (0.0, 4.0))
+    assert Estimate(1.0, None).not_below(0.0) == Estimate(1.0, None)
