@@ -155,6 +155,7 @@ def sources():
     }
 
 
+@pytest.mark.extended
 def test_no_module_branches_on_the_identity_of_an_engine(sources, engine_classes):
     constants = engine_constants(sources.values()) | engine_classes
     violations = [
@@ -165,6 +166,7 @@ def test_no_module_branches_on_the_identity_of_an_engine(sources, engine_classes
     assert not violations, "\n".join(["Use a field of Engine or a capability:", *violations])
 
 
+@pytest.mark.extended
 def test_every_exemption_is_needed(sources):
     for path, names in EXEMPT_CONSTANTS.items():
         for name in names:

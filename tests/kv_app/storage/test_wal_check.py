@@ -153,6 +153,7 @@ def test_record_with_a_sector_of_zeros_is_unfinished(size):
 
 
 @pytest.mark.parametrize("first", [100, *range(4070, 4090)])  # a header may lie on two pages
+@pytest.mark.extended
 def test_last_write_of_which_any_page_never_came_is_an_unfinished_end(first, tmp_path):
     """Also a page that begins a block, or one that holds the middle of a text."""
     whole = write_log([write(1, first), struct.pack("<QI", 2, 1) + b"some text " * 4_000])

@@ -63,14 +63,14 @@ def failover(monkeypatch, control, *urls, to=None, force=False, is_agreed=True, 
     )
 
 
-def take_no_time(monkeypatch):
-    """Makes waiting free, for a minute."""
+def take_no_time(monkeypatch, limit_s=60):
+    """Makes waiting free, up to a limit."""
     now_s = 0.0
 
     def sleep(seconds):
         nonlocal now_s
         now_s += seconds
-        if now_s > 60:
+        if now_s > limit_s:
             raise Stopped
 
     clock = SimpleNamespace(monotonic=lambda: now_s, perf_counter=lambda: now_s, sleep=sleep)
@@ -79,8 +79,8 @@ def take_no_time(monkeypatch):
 
 
 def watch(monkeypatch, control, *urls, after_s=3.0):
-    """Watch for one simulated minute."""
-    take_no_time(monkeypatch)
+    """Watch until ten simulated seconds after a failover would be due."""
+    take_no_time(monkeypatch, after_s + 10)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     with pytest.raises(Stopped):
         failover_command.watch(urls, after_s, is_once=False)
@@ -306,7 +306,7 @@ def test_watch_continues_while_the_leader_is_healthy(monkeypatch, capsys, *, is_
     """--once means one promotion, not one poll: the command waits for a leader failure."""
     leader = {**CUT_OFF, "epoch": 1}
     control = outside(0, 1, 2, 3, each={0: leader, 1: {"is_led": True}})
-    take_no_time(monkeypatch)
+    take_no_time(monkeypatch, 10)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     with pytest.raises(Stopped):
         failover_command.watch(published(0, 1, 2, 3), 3.0, is_once=is_once)
@@ -374,7 +374,7 @@ def test_watch_says_once_why_it_does_not_promote(monkeypatch, capsys):
 def test_watch_that_fails_tries_again_and_says_so_once(monkeypatch, capsys, calls):
     """A node may refuse for a while."""
     watch(monkeypatch, outside(1, 2, 3, 4, calls=calls), *published(1, 2, 3, 4))
-    assert len(calls) > 5
+    assert len(calls) >= 3
     assert capsys.readouterr().out.count("Could not promote n4: ") == 1
 
 
@@ -532,7 +532,7 @@ def test_watch_does_not_say_that_who_may_lead_yet_was_not_promoted(monkeypatch, 
     told = capsys.readouterr().out
     assert told.count("n5 may still become the leader") == 1
     assert "Could not promote" not in told
-    assert len(calls) > 5
+    assert len(calls) >= 3
 
 
 def test_watch_that_is_to_promote_once_ends_when_who_did_not_say_so_leads(

@@ -274,6 +274,7 @@ def test_advice_passes_on_the_remedy_of_chaos(valkey_sweep):
 
 
 @pytest.mark.usefixtures("valkey_sweep")
+@pytest.mark.usefixtures("no_charts")
 def test_advice_uses_the_aimed_faults_that_it_asked_for(tmp_path, capsys):
     for name in ("chaos-1000", "chaos-after-ack"):
         shutil.copytree(RECORDED / name, tmp_path / chaos.read(RECORDED / name).manifest.run)

@@ -53,6 +53,12 @@ def requests_with(latency: Mapping[str, float | None], requests: int) -> list[fl
     return [*np.interp(np.arange(1, requests + 1), [0, *ranks], [0.9 * values[0], *values])]
 
 
+@functools.cache  # the searches of many tests have the same trials
+def _encoded_with(requests: int, **latency: float | None) -> str | None:
+    latencies = requests_with(latency, requests)
+    return histogram_of(latencies).encode() if latencies else None
+
+
 def with_histograms(row: dict[str, Any]) -> dict[str, Any]:
     """Return a row whose histograms agree with its given latencies."""
     name = row.get("operation", "write")
@@ -60,8 +66,8 @@ def with_histograms(row: dict[str, Any]) -> dict[str, Any]:
         return row
     histograms = dict(part["histograms"])
     for quantity in ("response", "service"):
-        if latencies := requests_with(row[f"{quantity}_ms"], part["ok"]):
-            histograms[quantity] = histogram_of(latencies).encode()
+        if encoded := _encoded_with(part["ok"], **row[f"{quantity}_ms"]):
+            histograms[quantity] = encoded
     return row | {"operations": row["operations"] | {name: part | {"histograms": histograms}}}
 
 

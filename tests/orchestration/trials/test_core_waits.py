@@ -53,6 +53,7 @@ def test_six_nodes_on_two_cores_are_judged_by_their_load(load, stamp):
     assert audit(evidence(load, simulate(load, seed=1)))[0] == stamp
 
 
+@pytest.mark.extended
 def test_cpu_contention_is_nearly_always_estimated_correctly():
     """Whether it is more than a fifth of the service time, for loads of all kinds.
 

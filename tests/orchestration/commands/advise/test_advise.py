@@ -374,6 +374,7 @@ def test_second_search_of_an_engine_is_refused(tmp_path):
             run(folders, tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_k_with_unknown_latency_is_an_incomplete_answer(tmp_path, capsys):
     """The exception is a user's own requirement that is met."""
     busy = {"stamp": "machine-bound", "reason": "no free core"}

@@ -163,6 +163,7 @@ def test_a_threshold_on_the_rate_counts_tasks_in_an_overload_too(reports):
     assert result.status == "breached"
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_the_report_of_an_overloaded_sweep_names_the_same_request_as_the_memo(reports, capsys):
     run_command(["report", str(reports.root / overloaded(reports, 20))])
     text = " ".join(capsys.readouterr().out.split())
@@ -171,6 +172,7 @@ def test_the_report_of_an_overloaded_sweep_names_the_same_request_as_the_memo(re
 
 
 @pytest.mark.parametrize(("sweep", "has_intervals"), [(scheduled, True), (overloaded, False)])
+@pytest.mark.extended
 def test_a_chart_explains_confidence_intervals_only_if_it_has_any(reports, sweep, has_intervals):
     folder = reports.root / sweep(reports, 20)
     run_command(["report", str(folder)])

@@ -46,6 +46,7 @@ def sweep(root, revealed, quorums=(0,), name="sweep/01", **cluster):
 
 
 @pytest.mark.parametrize(("revealed", "words"), [(RDS, "Amazon RDS"), (ALONE, "visible standby")])
+@pytest.mark.usefixtures("no_charts")
 def test_sweep_and_search_claim_nothing_about_replication(tmp_path, revealed, words):
     folder = sweep(tmp_path, revealed)
     assert run(["report", str(folder)]) == 0

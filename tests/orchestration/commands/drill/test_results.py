@@ -311,6 +311,7 @@ def test_numbers_on_reads(summary_of, reads, numbers):
     assert [*map(float, re.findall(r"\b\d[\d.]*", summary_of(reads=reads).sentence))] == numbers
 
 
+@pytest.mark.extended
 def test_memory_does_not_grow_with_the_number_of_writes(tmp_path):
     program = (sys.executable, "-m", "tests.orchestration.commands.drill.peak_memory")
     output = subprocess.check_output([*program, str(tmp_path), "59", "239"], text=True)
