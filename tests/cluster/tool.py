@@ -56,7 +56,7 @@ class Tool:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=300,  # for a hang; a short run can take two minutes on a busy machine
             check=False,
         )
 

@@ -126,6 +126,7 @@ def test_a_request_that_got_no_connection_in_time_did_not_happen(cases):
     assert sorted(errors) == ["connect_timeout"] * 4 + ["timeout"] * 2
 
 
+@pytest.mark.extended  # it fails on an overloaded machine; `nox -s platform` also runs it
 def test_requests_leave_on_time(cases):
     """Windows ends waits every 15.6 ms unless a process asks for more: late by 8 ms on average."""
     assert cases["schedule"]["median_lateness_ms"] < 6
