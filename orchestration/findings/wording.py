@@ -50,6 +50,11 @@ def seen_quorum(manifest: Manifest, k: int) -> SeenQuorum:
     return k or hidden_quorum(manifest) or 0
 
 
+def as_seen(manifest: Manifest, label: str) -> str:
+    """Return a label such as "k=0, fsync", without calling a hidden k zero."""
+    return label.replace("k=0", "the cluster's own k") if hidden_quorum(manifest) else label
+
+
 def members(manifest: Manifest, k: int) -> str:
     """Return the size of a cluster whose quorum is a majority. An existing one can be even."""
     return count(manifest.followers + 1 if manifest.cluster.attached else 2 * k + 1, "member")

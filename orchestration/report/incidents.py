@@ -26,7 +26,7 @@ MIX_TOLERANCE: Final = 0.05
 
 def incidents(run: Run, configurations: Sequence[Configuration], name: str = "") -> list[Caution]:
     """Return the warnings. A report on several runs passes its ``name`` for this one."""
-    warnings = [*_failures(run, configurations), *_stalls(configurations)]
+    warnings = [*_failures(run, configurations), *_stalls(run, configurations)]
     if not name:
         return warnings
     return [Caution(f"{literal(name)}: {warning.cause}") for warning in warnings]
@@ -54,9 +54,10 @@ def mix_warnings(run: Run) -> Iterator[Caution]:
     name = max(shares, key=lambda name: shares[name][0] - shares[name][1])
     ours, plain = shares[name]
     if ours - plain > max(MIX_TOLERANCE, 1.5 / math.sqrt(tasks.total)):  # 3 standard deviations
+        where = wording.as_seen(run.manifest, f"k={base_k}")
         yield Caution(
             f"{literal(name)} ran {ours:.0%} of the tasks. In plain Locust it would run "
-            f"{plain:.0%} at k={base_k}, because slow responses hold its users back.",
+            f"{plain:.0%} at {where}, because slow responses hold its users back.",
             "To change the mix, change the weights of the user classes.",
         )
 
@@ -102,13 +103,15 @@ def _failures(run: Run, configurations: Sequence[Configuration]) -> Iterator[Cau
     errors = _errors_by_name(failing)
     if run.manifest.custom and errors:
         names = sorted(errors, key=lambda name: -errors[name].total())
-        clauses = [_describe(name, errors[name], configurations) for name in names[:MOST_NAMED]]
+        clauses = [
+            _describe(run, name, errors[name], configurations) for name in names[:MOST_NAMED]
+        ]
         if others := names[MOST_NAMED:]:
             clauses.append(f"the report has the failures of {count(len(others), 'other name')}")
         cause = f"{'; '.join(clauses)}. Latencies exclude failures."
     else:
         counts = [
-            f"{sections.errors(configuration)} at {label}"
+            f"{sections.errors(configuration)} at {wording.as_seen(run.manifest, label)}"
             for label, configuration in wording.labeled(configurations)
             if configuration.errors
         ]
@@ -130,7 +133,9 @@ def _errors_by_name(configurations: Sequence[Configuration]) -> dict[str, Counte
     return errors
 
 
-def _describe(name: str, errors: Counter[str], configurations: Sequence[Configuration]) -> str:
+def _describe(
+    run: Run, name: str, errors: Counter[str], configurations: Sequence[Configuration]
+) -> str:
     """Return a clause such as: "GET /cart" failed at k=0, 1 (12 http_404)."""
     keys = [
         configuration.key
@@ -138,14 +143,15 @@ def _describe(name: str, errors: Counter[str], configurations: Sequence[Configur
         if name in configuration.operations and configuration.operations[name].errors
     ]
     request = literal(sections.shortened(name, NAME_CHARACTERS))
-    return f'"{request}" failed at {_where(keys, configurations)} ({sections.counted(errors)})'
+    where = _where(run, keys, configurations)
+    return f'"{request}" failed at {where} ({sections.counted(errors)})'
 
 
-def _stalls(configurations: Sequence[Configuration]) -> Iterator[Caution]:
+def _stalls(run: Run, configurations: Sequence[Configuration]) -> Iterator[Caution]:
     stalled = [each for each in configurations if each.stalls_ms or _seems_stalled(each)]
     if not stalled:
         return
-    cause = f"Responses stalled at {_where([each.key for each in stalled], configurations)}"
+    cause = f"Responses stalled at {_where(run, [each.key for each in stalled], configurations)}"
     if stalls_ms := [stall_ms for each in stalled for stall_ms in each.stalls_ms]:
         trials = count(sum(each.trials for each in stalled), "trial")
         cause += f", for up to {seconds(max(stalls_ms) / 1_000)}, in {len(stalls_ms)} of {trials}"
@@ -158,5 +164,8 @@ def _seems_stalled(configuration: Configuration) -> bool:
     return bool(corrected and uncorrected_ms and corrected.value > STALL_RATIO * uncorrected_ms)
 
 
-def _where(keys: Sequence[ConfigurationKey], configurations: Sequence[Configuration]) -> str:
-    return wording.listed(keys, among=[configuration.key for configuration in configurations])
+def _where(
+    run: Run, keys: Sequence[ConfigurationKey], configurations: Sequence[Configuration]
+) -> str:
+    label = wording.listed(keys, among=[configuration.key for configuration in configurations])
+    return wording.as_seen(run.manifest, label)

@@ -109,7 +109,9 @@ def at_final_rates(search: SearchRun, summary: SaturationSummary) -> Iterator[Ca
     for result in summary.results:
         if breach := saturate_results.describe_breach(result, summary):
             rate = saturate_results.rate_in_words(result.rate)
-            cause = f"k={result.k} passed most trials at {rate}/s, but {breach}."
+            is_hidden = isinstance(summary.hidden, HiddenQuorum)
+            subject = "The cluster" if is_hidden else f"k={result.k}"
+            cause = f"{subject} passed most trials at {rate}/s, but {breach}."
             yield Caution(cause, "Plan with a lower rate.", UNRELIABLE)
     highest = {result.k: result.rate or 0.0 for result in summary.results}
     rows = [row for row in search.run.rows if (row.rate or 0.0) <= highest.get(row.k, 0.0)]

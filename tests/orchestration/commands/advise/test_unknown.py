@@ -62,6 +62,35 @@ def test_sweep_and_search_claim_nothing_about_replication(tmp_path, revealed, wo
     assert not CLAIMS.search(search.sentence)
 
 
+@pytest.mark.parametrize(
+    ("incident", "words"),
+    [({"stall_ms": 300.0}, "Responses stalled"), ({"errors": {"timeout": 1}}, "timeout")],
+)
+def test_warning_in_the_memo_does_not_call_a_hidden_k_zero(reports, answer, incident, words):
+    rows = [row | incident | {"ack": "fsync"} for row in simulated.sweep([0], n=2)]
+    name = "sweep/01"
+    simulated.write_run(
+        reports.root / name, rows, run=name, planned_trials=len(rows), **attached(RDS)
+    )
+    text = answer().memo.answer
+    assert "k=0" not in text
+    assert f"{words} at the cluster's own k" in text
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_warning_of_a_search_does_not_call_a_hidden_k_zero(tmp_path, capsys):
+    rates = []
+
+    def slow_in_one_trial(rate, block):
+        rates.append(rate)
+        return simulated_search.queue(1 if rates.count(rate) == 3 else 1_000)(rate, block)
+
+    goal = simulated_search.goal([0])
+    simulated_search.summary_of(tmp_path, {0: slow_in_one_trial}, goal, **attached(RDS))
+    run(["report", str(tmp_path)])
+    assert "The cluster passed most trials" in capsys.readouterr().out
+
+
 def test_memo_has_the_measurements_and_no_setting(reports, answer):
     sweep(reports.root, RDS)
     estimate, chaos = reports.estimate(**RDS), reports.chaos()
