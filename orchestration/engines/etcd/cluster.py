@@ -20,6 +20,7 @@ from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.server import Role, Server
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
@@ -131,8 +132,7 @@ class EtcdCluster(EtcdServers, ElectingCluster):
     def set_quorum(self, k: int) -> None:
         """Also find the current leader, because the members may have elected a new one."""
         super().set_quorum(k)
-        if not self.is_ready():
-            raise ClusterError("The etcd members do not agree on a leader.")
+        wait_until(self.is_ready, "the etcd members do not agree on a leader")
 
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""

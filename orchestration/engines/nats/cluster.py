@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.engines.base.local import ElectingCluster
+from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST, free_ports
@@ -89,10 +90,7 @@ class NatsCluster(ElectingCluster):
     def set_quorum(self, k: int) -> None:
         """Also find the current leader, because the servers may have elected a new one."""
         super().set_quorum(k)
-        if not self._has_leader():
-            raise ClusterError(
-                "The stream has no leader, or one of its replicas is not up to date."
-            )
+        wait_until(self._has_leader, "the stream has no leader, or a replica is not up to date")
 
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""

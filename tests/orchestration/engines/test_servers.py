@@ -246,6 +246,15 @@ def test_write_without_enough_followers_does_not_succeed(engine, cluster):
         assert reply["error"] == "under_acknowledged"
 
 
+@pytest.mark.engines("etcd", "nats")
+def test_trial_waits_for_an_election_to_end(engine, cluster, monkeypatch):
+    answers = [False, False, True]
+    has_leader = {"etcd": "is_ready", "nats": "_has_leader"}[engine.name]
+    monkeypatch.setattr(cluster, has_leader, lambda: answers.pop(0))
+    cluster.set_quorum(1)
+    assert not answers
+
+
 @pytest.mark.engines("mysql", "mongodb")
 @pytest.mark.parametrize("k", range(FOLLOWERS + 1))
 def test_one_frozen_follower_holds_up_only_the_largest_k(engine, cluster, k):
