@@ -123,6 +123,17 @@ def pytest_addoption(parser, pluginmanager):
     parser.addoption("--fail-on-skip", action="store_true", help="fail if any test is skipped")
 
 
+def pytest_ignore_collect(collection_path, config):
+    """Saves each worker of the default suite the import of files that have no test for it."""
+    is_unused = (
+        "default" in config.getoption("suite")
+        and collection_path.match("test_*.py")
+        and is_in(EXTENDED_FOLDERS, collection_path)
+        and b"mark.smoke" not in collection_path.read_bytes()
+    )
+    return True if is_unused else None  # False would override --ignore
+
+
 @pytest.hookimpl(tryfirst=True)  # before pytest evaluates -m
 def pytest_collection_modifyitems(config, items):
     for item in items:

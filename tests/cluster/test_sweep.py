@@ -41,7 +41,6 @@ def test_short_sweep_measures_each_k_and_compares_the_replicas(tool, tmp_path):
     assert (tmp_path / "latest" / "report.html").stat().st_size
 
 
-@pytest.mark.smoke
 def test_a_follower_that_differs_is_named_with_its_key(tool, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(CORRUPTION)
     done = tool.run("sweep", "--k", "2", "--followers", "2", "--record-count", "3", "--rate", "40",

@@ -18,6 +18,8 @@ from kv_app.storage import database, group_commit
 from tests.kv_app.support.fakes import until
 from tests.kv_app.support.wired import Wired
 
+pytestmark = pytest.mark.extended
+
 KEYS = [f"k{number}" for number in range(40)]
 SETTINGS = {
     "idempotency_keys": 1000,

@@ -151,6 +151,7 @@ async def test_connection_answers_as_the_application_does():
     assert taken == 15
 
 
+@pytest.mark.extended
 @settings(max_examples=NODES)
 @given(data=st.data())
 def test_request_is_answered_alike_in_whatever_pieces_it_comes(data):
@@ -180,6 +181,7 @@ SIMILAR = [
 ]  # fmt: skip
 
 
+@pytest.mark.extended
 @settings(max_examples=NODES)
 @given(parts=st.lists(st.sampled_from(SIMILAR), min_size=2, max_size=30))
 def test_request_is_answered_alike_whatever_came_before_it(parts):

@@ -24,6 +24,8 @@ from tests.kv_app.storage.wal_records import piece
 from tests.kv_app.support.disks import NODE_ID, append, crash, flush, memory_folder
 from tests.kv_app.support.fake_leader import put
 
+pytestmark = pytest.mark.extended
+
 OPENING_LIMIT_S = 20.0
 HEADER_BYTES = 7
 FOLDED = 20
@@ -148,7 +150,6 @@ def test_store_that_was_killed_opens_whole(sample):
 # --- the log ----------------------------------------------------------------------------------
 
 
-@pytest.mark.extended
 def test_last_write_cut_at_any_byte_leaves_all_before_it_and_a_notice(sample):
     """It was never finished; both of its entries go, and the sizes are told."""
     name = sample.file("*.log").name
@@ -161,7 +162,6 @@ def test_last_write_cut_at_any_byte_leaves_all_before_it_and_a_notice(sample):
         assert {**outcome, "notice": ""} == expected(32), size
 
 
-@pytest.mark.extended
 def test_last_write_with_any_flipped_bit_is_refused_or_gone_with_a_notice(sample):
     """Only a length that leads beyond the file looks like a write that was never finished."""
     name = sample.file("*.log").name

@@ -83,6 +83,7 @@ def test_records_of_a_whole_file_are_read_as_they_were_written(some):
     assert wal_check.torn_start(data) is None
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("small_blocks")
 @settings(max_examples=30)
 @given(records)

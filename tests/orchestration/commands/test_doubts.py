@@ -18,7 +18,7 @@ from orchestration.runs.records import TrialStatus, read_run
 from tests.orchestration.report import simulated, simulated_custom
 from tests.orchestration.report.simulated_custom import Request
 
-pytestmark = pytest.mark.usefixtures("no_charts")
+pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("no_charts")]
 
 SOURCES = Path(orchestration.commands.__file__).parent
 # Every latency is far below it, so only a doubt keeps it from passing.

@@ -41,6 +41,7 @@ def assert_short_and_printable(capsys):
     return printed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("text", ODD_TEXTS.values(), ids=list(ODD_TEXTS))
 def test_output_is_short_and_printable_and_the_svg_is_xml(text, tmp_path, capsys):
     history, chart = tmp_path / "history.jsonl", tmp_path / "chart.svg"

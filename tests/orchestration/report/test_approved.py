@@ -10,13 +10,20 @@ from tests.orchestration.report import approval
 
 # A point of a drawing, for other versions of what measures letters; nothing elsewhere.
 POINTS = 0.6
+# The default suite has one run of each kind. The others are variants of these.
+MAIN_RUNS = {"clean", "custom", "saturate", "advise", "compare", "chaos", "drill"}
+
+
+def case_of(path):
+    is_main = path.name.partition(".")[0] in MAIN_RUNS
+    return pytest.param(path, id=path.name, marks=() if is_main else pytest.mark.extended)
 
 
 def test_every_run_has_approved_outputs():
     assert {path.name.partition(".")[0] for path in approval.FOLDER.iterdir()} == set(approval.RUNS)
 
 
-@pytest.mark.parametrize("path", sorted(approval.FOLDER.iterdir()), ids=lambda path: path.name)
+@pytest.mark.parametrize("path", [case_of(path) for path in sorted(approval.FOLDER.iterdir())])
 @pytest.mark.usefixtures("posix_quoting")
 def test_output_is_what_was_approved(path):
     """Text and numbers match exactly, and drawings to within half a point."""

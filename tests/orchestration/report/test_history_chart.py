@@ -9,6 +9,8 @@ from orchestration.report import history_chart
 from orchestration.report.history_chart import Span
 from tests.orchestration.histories.small import did, registers
 
+pytestmark = pytest.mark.extended
+
 OLD = did("write", "a", 0, 4_000_000, key="x", process=1)
 NEW = did("write", "b", 5_000_000, 900_000_000, key="x", process=2)
 STALE = did("read", "a", 1_000_000_000, 1_000_500_000, key="x", process=3)

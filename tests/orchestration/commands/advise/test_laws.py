@@ -30,6 +30,8 @@ from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
 from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 
+pytestmark = pytest.mark.extended
+
 
 class Outage(NamedTuple):
     k: int | None

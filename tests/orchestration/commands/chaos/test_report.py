@@ -69,6 +69,7 @@ def checked(tmp_path, rounds, *lost_at_ms):
     return run_of(*judge_part(cluster_run, rounds, [str(tmp_path / "clients.jsonl")], state))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("rounds", "lost_at_ms", "failovers", "lost"),
     [
@@ -274,6 +275,7 @@ def test_each_k_has_one_color_in_all_charts():
     assert len({*drawn[0].values()}) == 2
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("faults", "ks"), [(1, 1), (3, 4), (5, 8), (9, 21)])
 def test_labels_of_the_throughput_chart_do_not_overlap(faults, ks):
     run = with_faults(FAULTS[:faults], range(ks))

@@ -68,6 +68,7 @@ def scripts(draw):
     return incidents
 
 
+@pytest.mark.extended
 @settings(
     max_examples=4 * settings.default.max_examples,
     suppress_health_check=[*HealthCheck],

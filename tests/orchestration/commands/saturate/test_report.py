@@ -64,6 +64,7 @@ def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, sto
     assert [line.get_markerfacecolor() == "white" for line in diamonds] == [*map(bool, marks)]
 
 
+@pytest.mark.extended
 def test_run_is_drawn_the_same_again(folder):
     """The report follows from the files alone; its chart has a line at the objective."""
     write_run(folder, goal(), rows(goal(), STORES))

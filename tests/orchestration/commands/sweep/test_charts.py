@@ -49,6 +49,7 @@ def test_chart_shades_each_k_that_can_lose_data_with_the_leaders_zone(
     assert "Shaded: a failure of the leader's zone can lose data" in shown
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("acks", [("memory",), ("memory", "fsync")])
 @pytest.mark.parametrize(
     "zones",
@@ -92,6 +93,7 @@ def test_spectrum_curve_is_the_share_of_values_at_or_below():
     assert share[-1] <= 1 - report_charts.SAMPLES_BEYOND / 500
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("draw", [sweep_charts.draw_quorums, sweep_charts.draw_spectrum])
 def test_chart_is_the_same_each_time(make_run, draw):
     """Drawing a run again gives the same bytes, without a date."""

@@ -13,6 +13,8 @@ from tests.orchestration.commands.sweep.statuses import stamped
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import page, printed, text
 
+pytestmark = pytest.mark.extended
+
 # A command that starts sweeps of its own, so that its options cannot simply be repeated.
 OTHER = ["quorumeter", "calibrate"]
 
