@@ -52,7 +52,6 @@ def compare_losses(model, seed):
     return judgment.verdict
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("compare", [compare_reads, compare_losses])
 @pytest.mark.parametrize("model", list(Model))
 def test_verdict_is_that_of_an_exhaustive_search(model, compare):
