@@ -138,11 +138,16 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             self._ask(self.leader_url, "DROP SCHEMA quorumeter")
 
     def written(self) -> Written | None:
-        """Rows written, if the server counts them. It may do so up to a second later."""
+        """Upserts, if the server counts rows. It may do so up to a second later.
+
+        If two upserts create the same key at once, one of them inserts a row, deletes it again, and
+        then updates the other's. Built-in workloads cause no other deletes, and only their writes
+        are checked against this count, so each delete cancels an insert.
+        """
         if self._has_dropped_table:
             return None
         query = (
-            "SELECT pg_postmaster_start_time()::text, n_tup_ins + n_tup_upd + n_tup_del, "
+            "SELECT pg_postmaster_start_time()::text, n_tup_ins - n_tup_del + n_tup_upd, "
             "current_setting('track_counts') "
             "FROM pg_stat_user_tables WHERE relid = %s::regclass"
         )

@@ -8,6 +8,7 @@ import socket
 import threading
 import time
 from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
@@ -127,6 +128,43 @@ def test_server_without_statistics_gives_no_count_of_writes(cluster):
         cluster._ask(cluster.leader_url, "RESET track_counts")
 
 
+# PostgreSQL updates the older index first, so an upsert waits after it has found its key unused.
+HOLD_INSERTS = """
+CREATE FUNCTION held(key text) RETURNS text IMMUTABLE LANGUAGE plpgsql
+AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN key; END';
+CREATE INDEX ON quorumeter.kv (held(key));
+ALTER TABLE quorumeter.kv DROP CONSTRAINT kv_pkey, ADD PRIMARY KEY (key);
+SELECT pg_advisory_lock(1)
+"""
+
+
+@pytest.mark.engines("postgres")
+def test_clients_that_create_the_same_key_at_once_count_as_one_write_each(engine, cluster):
+    both_connected = threading.Barrier(2)
+
+    def write(value):
+        with client_of(engine, cluster.leader_url) as client:
+            assert client.ask("read", "contested") == {"value": None}
+            both_connected.wait(ANSWER_TIMEOUT_S)
+            return client.ask("write", "contested", value)
+
+    def ask(query):
+        return cluster._ask(cluster.leader_url, query)
+
+    before = cluster.written()
+    ask(HOLD_INSERTS)
+    with ThreadPoolExecutor() as threads:
+        try:
+            replies = threads.map(write, ["first", "second"])
+            waiting = "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+            wait_until(lambda: len(ask(waiting)) == 2, "the writes do not wait", ANSWER_TIMEOUT_S)
+        finally:
+            ask("SELECT pg_advisory_unlock(1)")
+    ask("DROP FUNCTION held CASCADE")
+    assert all("committed" in reply for reply in replies)
+    assert written_since(cluster, before, 2) == 2
+
+
 def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
     """The leader counts each write once; keys and values are any text."""
     before = cluster.written()
@@ -134,6 +172,8 @@ def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
         for number in range(5):
             assert "committed" in client.ask("write", f"käy {number}", f"välue {number}")
         assert "committed" in client.ask("write", "käy 0", "again")
+    assert written_since(cluster, before, 6) == 6
+    with client_of(engine, cluster.leader_url) as client:
         assert "committed" in client.ask("delete", "käy 4")
         assert client.ask("read", "käy 0") == {"value": "again"}
         assert client.ask("read", "käy 4") == {"value": None}
@@ -142,8 +182,6 @@ def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
     values = set(cluster.contents(cluster.leader_url).values())
     assert {"again", "välue 1", "välue 2", "välue 3"} <= values
     assert not {"välue 0", "välue 4"} & values
-    writes = 6 if engine.name == "nats" else 7  # JetStream does not number what is removed
-    assert written_since(cluster, before, writes) == writes
 
 
 @pytest.mark.engines("postgres", "mariadb", "mysql")
