@@ -6,9 +6,10 @@ from tests.cluster.tool import ROOT, rows_of
 
 CHECKOUT = ROOT / "locustfiles" / "checkout"
 # The engine, a rate that needs more connections than its client opens, and the workload.
+# On a busy machine, logins delay the load, so PostgreSQL's pool fills only after many requests.
 CLIENTS = {
     "sockets": ("kv", 600, ()),
-    "pool": ("postgres", 200, ()),
+    "pool": ("postgres", 400, ()),
     "mongodb-library": ("mongodb", 400, ()),
     "SqlUser": ("postgres", 300, ("-f", f"{CHECKOUT}.py", "--init", f"{CHECKOUT}.sql")),
     "pgbench": ("postgres", 20, ("--pgbench", "simple-update")),
