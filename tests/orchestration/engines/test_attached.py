@@ -83,7 +83,7 @@ def _own_state(tmp_path, monkeypatch):
     ],
 )
 def theirs(request, tmp_path_factory, require_server):
-    """A deployment with k = 0 if that can be chosen, of which only URL and password are known."""
+    """A deployment of which only URL and password are known. Tests must restore its k."""
     require_server(request.param)
     engine, folder = registry.find(request.param), tmp_path_factory.mktemp(request.param)
     options = {
@@ -589,6 +589,7 @@ def test_status_reports_a_fallback_to_asynchronous_replication(theirs, monkeypat
         sql(f"SET GLOBAL {name} = {timeout_ms}")
         theirs.set_quorum(0)
     assert run(status) == 0
+    theirs.set_quorum(1)
 
 
 @pytest.mark.engines("valkey")
