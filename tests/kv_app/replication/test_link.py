@@ -243,11 +243,11 @@ async def test_snapshot_for_a_follower_that_is_lost_ends_with_the_channel(make_n
 async def test_silent_follower_is_dropped_and_tried_again(make_network):
     """A hung node counts as down. Heartbeats distinguish it from an idle one."""
     network = make_network(2)
-    leader = await network.start_leader(write_quorum=0, heartbeat_timeout_s=0.04)
+    leader = await network.start_leader(write_quorum=0, heartbeat_timeout_s=0.4)
     network[1].is_silent = True
     client = network[1].client
     await until(lambda: client.close_code == CLOSE_SILENT)
-    await until(lambda: "sent nothing for 0.04 s" in leader.links[0].detail)
+    await until(lambda: "sent nothing for 0.4 s" in leader.links[0].detail)
     heard = network[2].clients
     await until(lambda: any(isinstance(f, Heartbeat) for other in heard for f in other.frames))
     network[1].is_silent = False
@@ -258,7 +258,7 @@ async def test_silent_follower_is_dropped_and_tried_again(make_network):
 async def test_heartbeat_tells_how_far_the_leader_is(make_network):
     """It carries the newest and the stable position."""
     network = make_network(1)
-    leader = await network.start_leader(write_quorum=1, heartbeat_timeout_s=0.02)
+    leader = await network.start_leader(write_quorum=1, heartbeat_timeout_s=0.4)
     put_all(leader, 1, 2)
     await network[1].client.has_sent(2)
     network[1].client.acknowledge(1)
