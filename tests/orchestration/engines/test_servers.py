@@ -182,6 +182,9 @@ def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
     values = set(cluster.contents(cluster.leader_url).values())
     assert {"again", "välue 1", "välue 2", "välue 3"} <= values
     assert not {"välue 0", "välue 4"} & values
+    # JetStream does not number what is removed, and on PostgreSQL a delete cancels an insert.
+    writes = {"nats": 6, "postgres": 5, "patroni": 5}.get(engine.name, 7)
+    wait_until(lambda: cluster.written().since(before) == writes, "the delete is miscounted")
 
 
 @pytest.mark.engines("postgres", "mariadb", "mysql")
