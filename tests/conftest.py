@@ -5,12 +5,11 @@ import os
 import signal
 import sys
 from functools import cache
-from tempfile import TemporaryDirectory
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.suites"]
+pytest_plugins = ["tests.isolation", "tests.suites", "tests.xprocess_records"]
 
 # Time limits would make the result depend on the load of the machine. Every run tries the same
 # examples, unless --hypothesis-seed chooses others. tests_full and CI use the profile "thorough".
@@ -23,10 +22,6 @@ settings.register_profile(
 )
 settings.register_profile("quick", settings.get_profile("thorough"), max_examples=25)
 settings.load_profile("quick")
-
-# Tests run `quorumeter down`, and must not stop or change the user's background cluster.
-_state = TemporaryDirectory(prefix="quorumeter-tests-", ignore_cleanup_errors=True)
-os.environ["QUORUMETER_STATE_DIR"] = _state.name
 
 # Under nohup, or in the background of a script, some signals are ignored, by all children too: what
 # is to end by Ctrl-C or with its terminal would go on. A terminal's own tests begin without that.

@@ -27,6 +27,7 @@ from orchestration.trials.locust_process import locust_spawner
 from orchestration.trials.worker_protocol import digest_of
 from orchestration.trials.workers import Workers
 from tests.cluster.background import tool
+from tests.cluster.nodes import ROOT
 from tests.cluster.web import playing
 
 __all__ = ["tool"]
@@ -521,7 +522,9 @@ def test_live_page_has_a_row_per_request_name(tool, write, application):
 
 def test_example_for_the_store_runs_in_a_sweep(tool, tmp_path):
     short = "--k", "0,1", "--followers", "1", "--trials", "1", "--warmup", "1s", "--duration", "1s"
-    done = tool.run("sweep", "-f", "locustfiles/http_user.py", *short, "--out", tmp_path / "out")
+    done = tool.run(
+        "sweep", "-f", str(ROOT / "locustfiles/http_user.py"), *short, "--out", tmp_path / "out"
+    )
     assert "StoreUser: 10 users, the cluster" in done.stderr
     rows = read_run(tmp_path / "out" / "latest").rows
     assert [(row.k, row.errors) for row in sorted(rows, key=lambda row: row.k)] == [
@@ -532,7 +535,7 @@ def test_example_for_the_store_runs_in_a_sweep(tool, tmp_path):
 
 
 def test_example_for_the_store_runs_on_the_live_page(tool):
-    with playing(tool, "--followers", "1", "-f", "locustfiles/http_user.py") as web:
+    with playing(tool, "--followers", "1", "-f", str(ROOT / "locustfiles/http_user.py")) as web:
         web.click("load", "5")
         state = web.until(lambda state: state["rows"] and len(state["rows"][0]["requests"]) == 2)
     assert state["rows"][0]["failed"] == "0"
@@ -547,7 +550,14 @@ def test_live_page_suggests_no_init_for_the_background_cluster(tool, require_ser
                 pass
     """)
     tool.run("up", "--engine", "postgres", "--followers", "1")
-    options = "-f", path, "--host", "http://127.0.0.1:1", "--init", "locustfiles/checkout.sql"
+    options = (
+        "-f",
+        path,
+        "--host",
+        "http://127.0.0.1:1",
+        "--init",
+        str(ROOT / "locustfiles/checkout.sql"),
+    )
     with playing(tool, *options) as web:
         _, *arguments = shlex.split(web.shown()["command"])
     result = tool.run(*arguments, "--dry-run")
@@ -556,7 +566,12 @@ def test_live_page_suggests_no_init_for_the_background_cluster(tool, require_ser
 
 def test_live_page_runs_a_sql_user_on_tables_from_init(tool, require_server):
     require_server("postgres")
-    files = "-f", "locustfiles/checkout.py", "--init", "locustfiles/checkout.sql"
+    files = (
+        "-f",
+        str(ROOT / "locustfiles/checkout.py"),
+        "--init",
+        str(ROOT / "locustfiles/checkout.sql"),
+    )
     with playing(tool, "--engine", "postgres", "--followers", "1", *files) as web:
         web.click("load", "10")
         (row,) = web.until(lambda state: state["rows"])["rows"]

@@ -46,7 +46,7 @@ class Tool:
         return [sys.executable, "-m", "orchestration", *map(str, arguments)]
 
     def run(
-        self, *arguments: str | Path, folder: Path = ROOT, **environment: str
+        self, *arguments: str | Path, folder: Path | None = None, **environment: str
     ) -> subprocess.CompletedProcess[str]:
         """Runs the command to its end."""
         return subprocess.run(
@@ -66,7 +66,6 @@ class Tool:
         with subprocess.Popen(
             self.command(*arguments),
             env=self.environment,
-            cwd=ROOT,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

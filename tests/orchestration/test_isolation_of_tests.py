@@ -1,0 +1,46 @@
+"""The tests neither see nor change what the user has set up."""
+
+import os
+import subprocess
+import sys
+
+INNER_TEST = """
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.tool import Tool
+
+AT_IMPORT = dict(os.environ)
+
+@pytest.fixture(scope="module")
+def _shared():
+    assert not Path("reports").exists()
+
+@pytest.mark.usefixtures("_shared")
+def test_inner(tmp_path):
+    assert not [name for name, value in AT_IMPORT.items() if value == "of-the-user"]
+    assert Path(AT_IMPORT["QUORUMETER_STATE_DIR"]).is_dir()
+    assert Tool(tmp_path).run("report").returncode == 64
+    Path("reports").mkdir()
+
+def test_next():
+    assert not Path("reports").exists()
+"""
+
+
+def test_a_test_has_its_own_reports_state_and_variables(tmp_path):
+    (tmp_path / "reports").mkdir()
+    (tmp_path / "test_inner.py").write_text(INNER_TEST, "utf-8")
+    names = "QUORUMETER_STATE_DIR", "SPAWN_CLUSTER", "MAX_DELAY_MS", "PGHOST", "LOCUST_USERS"
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "tests.isolation", "--basetemp", tmp_path / "tmp"],
+        cwd=tmp_path,
+        env=os.environ
+        | dict.fromkeys(names, "of-the-user")
+        | {"PYTEST_ADDOPTS": "", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        capture_output=True,
+        check=False,
+    )
+    assert b"2 passed" in done.stdout, done.stdout + done.stderr
