@@ -1,4 +1,8 @@
-"""Real nodes, run by pytest-xprocess, and what a test asks of them."""
+"""Real nodes, and what a test asks of them.
+
+pytest-xprocess starts a node in about a second. Where the system allows it, nodes of this version
+are forked instead, which takes milliseconds, unless their cluster has `may_fork=False`.
+"""
 
 from __future__ import annotations
 
@@ -144,6 +148,7 @@ class Cluster:
     xprocess: Any
     nodes: dict[str, Node]
     client: httpx.Client = field(default_factory=lambda: http_client(timeout_s=20))
+    may_fork: bool = True
 
     @property
     def leader(self) -> Node:
@@ -169,8 +174,8 @@ class Cluster:
         # The start id keeps the name, and so the file with the pid, this session's own.
         name = f"{node.name}-{node.start_id}"
         command = (sys.executable, "-P", "-m", "kv_app")
-        if node.code == ROOT and CAN_FORK:
-            node.log = Path(self.xprocess.rootdir) / f"{name}.log"
+        if node.code == ROOT and CAN_FORK and self.may_fork:
+            node.log = self.xprocess.config.cache.mkdir("forked-nodes") / f"{name}.log"
             node.process = fork_server().spawn(command, environment, node.log, name=node.name)
             return
         command, environment = _bypass_venv_launcher(command, environment)
@@ -299,9 +304,12 @@ def plan_cluster(
     return Cluster(xprocess, nodes)
 
 
-def build_cluster(xprocess: Any, followers: int, write_quorum: int, **settings: str) -> Cluster:
+def build_cluster(
+    xprocess: Any, followers: int, write_quorum: int, *, may_fork: bool = True, **settings: str
+) -> Cluster:
     """Makes and starts a cluster; ``settings`` go to every node."""
     cluster = plan_cluster(xprocess, free_ports(followers + 1), write_quorum, **settings)
+    cluster.may_fork = may_fork
     try:
         cluster.start(*cluster.nodes)
     except BaseException:

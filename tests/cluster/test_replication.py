@@ -1,17 +1,123 @@
-"""Followers and leaders that go, come back, are slow, or are strangers."""
+"""Replication between real node processes, all of which pytest-xprocess starts.
 
-from __future__ import annotations
+The basics come first, with a fixture that is meant to be copied. In the later tests, followers and
+leaders fail, return, or belong to another cluster.
+"""
 
+import os
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from contextlib import ExitStack, contextmanager
+from functools import partial
 
+import httpx
 import pytest
+from xprocess import ProcessStarter
 
+from orchestration.system.network import free_ports
 from tests.cluster.nodes import http_client, wait_until
 
-if TYPE_CHECKING:
-    import httpx
+
+@contextmanager
+def running_node(xprocess, client, node_id, port, **settings):
+    url = f"http://127.0.0.1:{port}"
+
+    class Starter(ProcessStarter):
+        args = sys.executable, "-m", "kv_app"
+        env = os.environ | {"NODE_ID": node_id, "PORT": str(port), **settings}
+        terminate_on_interrupt = True
+
+        def startup_check(self):
+            try:
+                return client.get(f"{url}/health").is_success
+            except httpx.TransportError:
+                return False
+
+    name = f"{node_id}-{port}-{os.getpid()}"  # xprocess would reuse a process with the same name
+    try:
+        xprocess.ensure(name, Starter)
+        yield url
+    finally:
+        xprocess.getinfo(name).terminate()
+
+
+@pytest.fixture(scope="module")
+def client():
+    with http_client(timeout_s=60) as client:
+        yield client
+
+
+@pytest.fixture(scope="module")
+def urls(xprocess, client):
+    """A leader and three followers. Each write reaches each follower after 0 to 200 ms."""
+    with ExitStack() as stack:
+
+        def start(node_id, **settings):
+            (port,) = free_ports(1)
+            return stack.enter_context(running_node(xprocess, client, node_id, port, **settings))
+
+        followers = [start(f"follower{number}", ROLE="follower") for number in (1, 2, 3)]
+        leader = start(
+            "leader",
+            ROLE="leader",
+            FOLLOWER_URLS=",".join(followers),
+            WRITE_QUORUM="3",
+            MAX_DELAY_MS="200",
+            REQUEST_TIMEOUT="30",
+        )
+        wait_until(lambda: client.get(f"{leader}/ready").is_success, "the leader is ready", 60)
+        yield leader, *followers
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("k", [1, 2, 3])
+def test_acknowledged_write_is_on_k_followers(urls, client, k):
+    leader, *followers = urls
+    client.post(f"{leader}/admin/quorum", json={"write_quorum": k}).raise_for_status()
+    for number in range(5):
+        path = f"/kv/quorum-{k}-{number}"
+        client.put(leader + path, json={"value": "hello"}).raise_for_status()
+        copies = [client.get(follower + path).json().get("value") for follower in followers]
+        assert copies.count("hello") >= k
+
+
+@pytest.mark.smoke
+def test_followers_refuse_writes(urls, client):
+    _, *followers = urls
+    for follower in followers:
+        response = client.put(f"{follower}/kv/refused", json={"value": "hello"})
+        assert response.json()["error"]["code"] == "not_leader"
+    assert {client.get(f"{url}/kv/refused").status_code for url in urls} == {404}
+
+
+@pytest.mark.smoke
+def test_concurrent_writes_converge(urls, client):
+    """The delays reorder the writes to a key, but every node keeps the last one of the log."""
+    leader = urls[0]
+    client.post(f"{leader}/admin/quorum", json={"write_quorum": 1}).raise_for_status()
+
+    def write(number):
+        key, value = f"key-{number % 10}", str(number)
+        response = client.put(f"{leader}/kv/{key}", json={"value": value}).raise_for_status()
+        return response.json()["seq"], key, value
+
+    with ThreadPoolExecutor(10) as pool:
+        newest = {key: value for _, key, value in sorted(pool.map(write, range(100)))}
+
+    def has_newest(url):
+        return newest.items() <= client.get(f"{url}/dump").json().items()
+
+    wait_until(lambda: all(map(has_newest, urls)), "every node has the newest values")
+
+
+# --------------------------------------------------------------------------------------------------
+# Each of these tests has a cluster of its own.
+
+
+@pytest.fixture
+def make_cluster(make_cluster):
+    return partial(make_cluster, may_fork=False)
 
 
 class Writers:
@@ -144,9 +250,10 @@ def test_follower_is_not_taken_from_a_living_leader(make_cluster):
     assert cluster.get("stolen", cluster.followers[0]).status_code == 404
 
 
-def test_changing_quorum_under_load_loses_and_blocks_no_write(cluster, writers_of):
+def test_changing_quorum_under_load_loses_and_blocks_no_write(make_cluster, writers_of):
     """k may change at any time; every write gets a response, with the acks that it required."""
-    cluster.admin("delays", min_delay_ms=0, max_delay_ms=20)
+    cluster = make_cluster(5, 3, MAX_DELAY_MS="20")
+    cluster.wait_connected()
     writers = writers_of(cluster)
     for k in [0, 5, 1, 4, 2, 5, 0, 3]:
         assert cluster.admin("quorum", write_quorum=k).status_code == 200
