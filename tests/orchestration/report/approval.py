@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import difflib
 import io
 import re
 import shutil
@@ -16,6 +17,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
+import pytest
 from rich.console import Console
 
 from orchestration.commands.advise.report import document as document_of_advice
@@ -41,9 +43,12 @@ if TYPE_CHECKING:
 FOLDER = Path(__file__).parent / "approved"
 RECORDED = Path(__file__).parents[2] / "compat" / "af77791e"
 WIDTHS = (50, 80)
-# The fields of JSON and JUnit are public. Of the other media, a few examples suffice.
+# Each JSON format is approved only for the run with the most fields, so that a change to a format
+# stays small enough to review. Sweeps, chaos runs and drills each have their own summary.json.
 APPROVED = re.compile(
-    r".*\.(json|xml|80\.txt)"
+    r".*\.(xml|80\.txt)"
+    r"|(custom|chaos|drill-application)\.summary\.json"
+    r"|(mixed\.perf_summary|saturate\.saturation|compare\.comparison)\.json"
     r"|(clean|troubled|custom|saturate|compare|chaos|drill|postgres-attached)\.(report|comparison)\.md"
     r"|(advise|drill)\.summary\.md"
     r"|(troubled|custom|chaos|drill)\.(50\.txt|report\.html)"
@@ -56,6 +61,8 @@ _TEXT = {
 }
 # Long lines of a drawing are summarized by their ends and their extent.
 LONG_PATH = 24
+# The tolerance of a drawing, in points, because versions of FreeType measure letters differently.
+POINTS = 0.6
 SUFFIXES = {".html", ".md", ".svg", ".json", ".xml", ".hgrm"}
 _NUMBER = re.compile(r"-?\d+(?:\.\d+)?(?:e-?\d+)?")
 
@@ -70,7 +77,20 @@ def outputs(name: str) -> dict[str, str]:
     return {file: text for file, text in texts.items() if APPROVED.fullmatch(file)}
 
 
-def numbers(text: str) -> tuple[list[str], list[float]]:
+def diff(name: str, approved: str, actual: str) -> str:
+    """Returns a unified diff of a file, which is empty if its numbers differ only by rounding."""
+    tolerance = {"abs": POINTS} if name.endswith(".svg") else {"rel": 1e-9, "abs": 1e-9}
+    old_lines, new_lines = approved.splitlines(), actual.splitlines()
+    for index, (old, new) in enumerate(zip(old_lines, new_lines, strict=False)):
+        old_words, old_numbers = _numbers(old)
+        new_words, new_numbers = _numbers(new)
+        if new_words == old_words and new_numbers == pytest.approx(old_numbers, **tolerance):
+            new_lines[index] = old
+    lines = difflib.unified_diff(old_lines, new_lines, f"approved/{name}", "actual", lineterm="")
+    return "\n".join(lines)
+
+
+def _numbers(text: str) -> tuple[list[str], list[float]]:
     """Returns the text between the numbers, and the numbers."""
     # Matplotlib names a shape by a hash of its coordinates, whose last bits differ between systems.
     text = re.sub(r"\b[mp][0-9a-f]{10}\b", "name", text)

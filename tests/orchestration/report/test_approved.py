@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from tests.orchestration.report import approval
 
-# A point of a drawing, for other versions of what measures letters; nothing elsewhere.
-POINTS = 0.6
 # The default suite has one run of each kind. The others are variants of these.
 MAIN_RUNS = {"clean", "custom", "saturate", "advise", "compare", "chaos", "drill"}
 
@@ -30,8 +26,22 @@ def test_output_is_what_was_approved(path):
     run = path.name.partition(".")[0]
     outputs = approval.outputs(run)
     assert set(outputs) == {approved.name for approved in approval.FOLDER.glob(f"{run}.*")}
-    words, numbers = approval.numbers(outputs[path.name])
-    old_words, old_numbers = approval.numbers(path.read_text(encoding="utf-8"))
-    assert words == old_words
-    room: dict[str, Any] = {"abs": POINTS} if path.suffix == ".svg" else {"rel": 1e-9, "abs": 1e-9}
-    assert numbers == pytest.approx(old_numbers, **room)
+    if diff := approval.diff(path.name, path.read_text(encoding="utf-8"), outputs[path.name]):
+        command = f"python -m {approval.__name__} {run}"
+        pytest.fail(f"{diff}\n\nIf this change is intended, run: {command}", pytrace=False)
+
+
+@pytest.mark.parametrize(
+    ("name", "actual", "changes"),
+    [
+        ("run.md", "mean 1.50000000001\nrequests 306", []),
+        ("run.md", "mean 1.50000000001\nrequests 300", ["-requests 306", "+requests 300"]),
+        ("run.md", "mean 1.5\nwrites 306", ["-requests 306", "+writes 306"]),
+        ("run.md", "mean 1.5", ["-requests 306"]),
+        ("run.md", "mean 1.9\nrequests 306", ["-mean 1.5", "+mean 1.9"]),
+        ("run.svg", "mean 1.9\nrequests 307", ["-requests 306", "+requests 307"]),
+    ],
+)
+def test_diff_shows_the_lines_that_changed_beyond_the_tolerance(name, actual, changes):
+    lines = approval.diff(name, "mean 1.5\nrequests 306", actual).splitlines()[2:]
+    assert [line for line in lines if line.startswith(("-", "+"))] == changes
