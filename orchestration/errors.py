@@ -83,6 +83,10 @@ class CleanupError(ClusterError):
     """A user's cluster may still be changed. The message ends with the steps that restore it."""
 
 
+class TooFewFollowersError(ClusterError):
+    """A write quorum cannot be measured, because too few followers could acknowledge a write."""
+
+
 class InUseError(ClusterError):
     """Another run is using the cluster."""
 

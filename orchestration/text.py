@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 ABSENT: Final = "\N{EN DASH}"
+NAME_CHARACTERS = 30
 """What a table shows in place of a value."""
 
 
@@ -119,3 +120,9 @@ def share(value: float | None) -> str:
 def valid_text(word: str) -> str:
     """Replace bytes that are not valid text, such as in a path: JSON cannot have them."""
     return word.encode(errors="surrogateescape").decode(errors="replace")
+
+
+def shortened(name: str, characters: int = NAME_CHARACTERS) -> str:
+    """Omit the middle of a long name: the method is at its start, and the resource at its end."""
+    half = characters // 2
+    return name if len(name) <= characters else f"{name[: half - 1]}…{name[-half:]}"

@@ -131,8 +131,9 @@ def status(attach_url: str | None, **chosen: Any) -> int:
 def parity(attach_url: str | None, **chosen: Any) -> int:
     """Check that every follower has the leader's data.
 
-    The command exits with code 1 if a follower's data differs, and with code 2 if a follower could
-    not be checked. In an existing cluster of an engine other than kv, it compares only the log
+    The command waits for the followers to catch up, and names the keys that differ. It exits with
+    code 1 if a follower differs although it has caught up, and with code 2 if one stays behind or
+    cannot be checked. In an existing cluster of an engine other than kv, it compares only the log
     positions.
     """
     from orchestration.commands.cluster import status as status_command

@@ -22,7 +22,7 @@ from orchestration.cli.command import (
 )
 from orchestration.cli.options import Choice, Parsed
 from orchestration.config import limits
-from orchestration.config.request import SweepRequest, with_environment
+from orchestration.config.request import SweepRequest, ignored_variables, with_environment
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.workers import Address, parse_address
 from orchestration.errors import UsageError
@@ -206,7 +206,8 @@ def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:
     chosen["is_pinned"] = chosen["is_pinned"] or None
     request = SweepRequest.from_options({"cluster": cluster, **chosen}).over(scenario_request())
     warn_of_old_words(old_words())
-    return warned(*with_environment(request, os.environ).without_unused())
+    request, warnings = with_environment(request, os.environ).without_unused()
+    return warned(request, warnings + ignored_variables(request, os.environ))
 
 
 PRECISION_PERCENT = limits.real(1.0, 50.0, "%")

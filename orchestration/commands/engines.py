@@ -237,6 +237,9 @@ def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool
     if not any(result.configuration.is_quotable for result in comparison.measured):
         print_problem("The comparison is inconclusive, because no run has a valid latency.")
         return ExitCode.UNKNOWN
+    if any(run.lacks_followers for run in all_runs):
+        print_problem("The comparison is inconclusive, because a follower was missing from a run.")
+        return ExitCode.UNKNOWN
     return ExitCode.OK
 
 
@@ -353,7 +356,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
             *(
                 f"{literal(run.manifest.cluster.engine)}: {wording.missing(run, '')}"
                 for run in runs
-                if run.manifest.status != "complete"
+                if run.manifest.status != "complete" or run.manifest.skipped_quorums
             ),
             *sorted({text for run in runs for text in wording.server_warnings(run)}),
         ],

@@ -267,6 +267,23 @@ def with_environment(request: SweepRequest, environment: Mapping[str, str]) -> S
     )
 
 
+def ignored_variables(request: SweepRequest, environment: Mapping[str, str]) -> list[str]:
+    """Return a warning about the nodes' link delays, since the seed workload reads many others."""
+    bounds = {name: environment.get(name, "").strip() for name in ("MIN_DELAY_MS", "MAX_DELAY_MS")}
+    names = [name for name, text in bounds.items() if text]
+    if request.workload != "seed" or not names or request.cluster.links is not None:
+        return []
+    delay = ":".join(
+        text or f"{default_ms:g}"
+        for text, default_ms in zip(bounds.values(), SEED_DELAY_MS, strict=True)
+    )
+    try:
+        limits.DELAY_MS.parse(delay, "--delay")
+    except UsageError:
+        delay = "MIN:MAX"
+    return [f"The sweep ignores {series(names)}. To set the link delays, pass --delay {delay}."]
+
+
 def default_delay_ms(request: SweepRequest) -> tuple[float, float] | None:
     """Return the workload's own default for link delays, if it has one."""
     is_seed = request.workload == "seed" and request.cluster.selected_engine.axis == "k"

@@ -17,9 +17,10 @@ from msgspec.structs import replace
 from orchestration.analysis import stats
 from orchestration.analysis.stats import FIGURES, STATISTICS, Estimate, estimate
 from orchestration.engines.interface.replica_check import ParityStatus
+from orchestration.findings.catch_up import catch_up_figure, predicted_catch_up_ms
 from orchestration.findings.figure import Figure
 from orchestration.findings.keeping_up import KeptUp, kept_up
-from orchestration.findings.latencies import added_figure, latency_figure, pairs_of
+from orchestration.findings.latencies import added_figure, latency_figure, pairs_of, rough_figure
 from orchestration.findings.notes import Note, notes_on
 from orchestration.findings.pooled import Quantity, pooled
 from orchestration.findings.validity import (
@@ -86,7 +87,7 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
         errors: failed requests, by error code.
         cost_ms: the latency that this k adds to a request of a custom workload, if it is known.
         too_few_for: the statistics for which the trials had too few of these requests.
-        shown_ms, added_ms, shown_cost_ms: as in a configuration.
+        shown_ms, rough_ms, added_ms, shown_cost_ms: as in a configuration.
         unqueued_cost_ms: what this k adds to the fastest of these requests, if they are of
             scheduled tasks and their added mean is not valid.
     """
@@ -100,6 +101,7 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     added_ms: dict[str, Figure] = {}
     shown_cost_ms: Figure | None = None
     unqueued_cost_ms: float | None = None
+    rough_ms: dict[str, Figure] = {}
 
     @property
     def is_handful(self) -> bool:
@@ -176,6 +178,10 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
             trials were saturated, ``doubtful`` if some were or their backlog grew, ``machine`` if
             this machine lacked the CPU time for scheduled tasks, or ``unknown``.
         tasks: as in a trial, but summed over the trials.
+        rough_ms: the percentiles that have too few samples for ``shown_ms``, but at least one
+            request beyond them.
+        catch_up_ms, theory_catch_up_ms: the mean catch-up time, and its prediction. Only the
+            built-in store has them.
     """
 
     scenario: str
@@ -216,6 +222,9 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     stalls_ms: list[float] = []
     kept_up: KeptUp = "unknown"
     tasks: Tasks | None = None
+    rough_ms: dict[str, Figure] = {}
+    catch_up_ms: Figure | None = None
+    theory_catch_up_ms: float | None = None
 
     @property
     def key(self) -> ConfigurationKey:
@@ -232,6 +241,12 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     @property
     def is_handful(self) -> bool:
         return self.headline_ok < HANDFUL
+
+
+def measured_ms(result: Configuration | Operation) -> dict[str, Figure]:
+    """Return all that a sweep shows beside the count of requests, including rough percentiles."""
+    figures = result.shown_ms | result.rough_ms
+    return {name: figures[name] for name in FIGURES if name in figures}
 
 
 def valid_among(figures: Mapping[str, Figure]) -> dict[str, Figure]:
@@ -326,11 +341,18 @@ def _summarize_trials(
         stalls_ms=[row.stall_ms for row in trials if row.stall_ms],
         kept_up=kept_up(trials) if first.is_custom else "unknown",
         tasks=merged_tasks([row.tasks for row in trials if row.tasks]),
+        rough_ms=_rough(trials),
+        catch_up_ms=catch_up_figure(trials),
+        theory_catch_up_ms=predicted_catch_up_ms(trials),
     )
 
 
 def _latencies(trials: Sequence[TrialRow]) -> dict[str, Figure]:
     return {name: figure for name in FIGURES if (figure := latency_figure(trials, name))}
+
+
+def _rough(trials: Sequence[TrialRow]) -> dict[str, Figure]:
+    return {name: figure for name in STATISTICS if (figure := rough_figure(trials, name))}
 
 
 def _added(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> dict[str, Figure]:
@@ -391,6 +413,7 @@ def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) 
         errors=dict(sum((Counter(row.operations[name].errors) for row in rows), Counter())),
         response_ms=Latency(**_fields(latencies)),
         shown_ms=latencies,
+        rough_ms=_rough(rows),
     )
     if not trials[0].is_custom:
         return operation

@@ -5,7 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orchestration.analysis.stats import STATISTICS
+from orchestration.analysis.stats import STATISTICS, samples_for
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure, Origin
 from orchestration.findings.pooled import added, pooled
 from orchestration.findings.validity import (
@@ -13,6 +13,7 @@ from orchestration.findings.validity import (
     has_enough_samples,
     is_upper_bound,
     refusal,
+    samples_of,
     worst_status,
 )
 from orchestration.runs.reasons import Code, Reason
@@ -26,14 +27,31 @@ def latency_figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
     """Return the mean, the maximum or any percentile; None if there are too few samples."""
     if statistic == "max":
         return _maximum(trials)
+    if worst_status(trials) != "saturated" and not has_enough_samples(trials, statistic):
+        return None
+    return _figure(trials, statistic)
+
+
+def rough_figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
+    """Return a percentile that has a request beyond it, but too few for `latency_figure`.
+
+    It describes these requests, and is shown only beside their count. No conclusion rests on it.
+    """
+    if samples_of(trials) < samples_for(statistic, beyond=1) or latency_figure(trials, statistic):
+        return None
+    figure = _figure(trials, statistic)
+    return replace(figure, ci95=None) if figure else None
+
+
+def _figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
     is_growing = worst_status(trials) == "saturated"
     if len({row.operation for row in trials if row.headline_ok}) != 1:
         return None
     latency = pooled(trials, statistic)
-    if latency is None or not (is_growing or has_enough_samples(trials, statistic)):
+    if latency is None:
         return None
     origin = origin_of(trials)
-    if (refused := refusal(trials, statistic)) is None:
+    if (refused := refusal(trials, statistic, is_rough=True)) is None:
         return Figure(latency.value, latency.estimate.interval, origin=origin)
     marks = {_mark_of(row) for row in trials if row.status != "ok"}
     if not marks:  # failures or the load generator's lag have distorted only this figure

@@ -109,10 +109,12 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
 
 
 def _replica_problem(replica: ReplicaParity) -> Reason:
-    if keys := [*(replica.mismatch_keys or []), *(replica.extra_keys or [])]:
+    if replica.cause == "behind":
+        return Reason(Code.REPLICA_BEHIND, {"url": replica.url, "detail": replica.detail})
+    if keys := replica.named_keys:
         named = ", ".join(keys[:KEYS_NAMED])
         if len(keys) > KEYS_NAMED:
-            named += f" and {count(len(keys) - KEYS_NAMED, 'other')}"
+            named += f" and {count((replica.differing_keys or len(keys)) - KEYS_NAMED, 'other')}"
         return Reason(Code.KEYS_DIFFER, {"url": replica.url, "keys": named})
     code = Code.REPLICA_DIFFERS if replica.status == "mismatch" else Code.REPLICA_UNCHECKED
     return Reason(code, {"url": replica.url, "detail": replica.detail or "no detail was recorded"})

@@ -115,17 +115,18 @@ def has_enough_samples(trials: Sequence[TrialRow], name: str) -> bool:
     return samples_of(trials) >= samples_needed(trials, name)
 
 
-def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
+def refusal(trials: Sequence[TrialRow], name: str, *, is_rough: bool = False) -> Refusal | None:
     """Return why a metric of a configuration is not valid; None if it is.
 
     Args:
         trials: The trials of one configuration; at least one.
         name: A response time's statistic, or `RATE`.
+        is_rough: Whether the number of samples does not matter; see `rough_figure`.
     """
     status = worst_status(trials)
     if status not in (STATUSES_WITH_VALID_RATE if name == RATE else {"ok"}):
         return Refusal("stamp", reasons_of(trials, status))
-    if not has_enough_samples(trials, name):
+    if not is_rough and not has_enough_samples(trials, name):
         return Refusal("samples", [_too_few_samples(trials, name)])
     if name == RATE:
         is_absent = any(row.achieved_rate is None for row in trials)
@@ -281,6 +282,8 @@ def model_of(row: TrialRow) -> QuorumWait | str:
         )
     if row.operation != WRITE:
         return "There is no predicted latency, because reads do not wait for a write quorum."
+    if row.parity.absent:
+        return "There is no predicted latency, because the model assumes that all links work."
     messages = row.chunks_per_write
     if row.k and messages is not None and not _ONE_MESSAGE[0] <= messages <= _ONE_MESSAGE[1]:
         return (

@@ -6,6 +6,7 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.unknown import (
     UNKNOWN_ACK,
     HiddenQuorum,
@@ -245,7 +246,14 @@ def missing(run: Run, lacking: str) -> str | None:
     if status == "complete" and not run.lost_line and (planned is None or done >= planned):
         return None
     lost = " The last line of trials.jsonl is incomplete and was ignored." if run.lost_line else ""
-    return f"{', '.join(filter(None, [_progress(run), lacking]))}.{lost}"
+    text = f"{', '.join(filter(None, [_progress(run), lacking]))}.{lost}"
+    if skipped := run.manifest.skipped_quorums:
+        text += f" It skipped k={format_quorums(skipped)}, because {why_skipped(run.manifest)}."
+    return text
+
+
+def why_skipped(manifest: Manifest) -> str:
+    return f"too few {plural(engine_of(manifest).follower_noun)} could acknowledge writes"
 
 
 def _progress(run: Run) -> str:

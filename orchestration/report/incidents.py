@@ -1,4 +1,4 @@
-"""The failed requests and the stalls of a run, which every report on that run mentions."""
+"""The failed requests, stalls and absent followers of a run, which every report on it mentions."""
 
 import math
 from collections import Counter
@@ -14,7 +14,7 @@ from orchestration.report import sections
 from orchestration.report.document import Caution
 from orchestration.report.markup import code, literal
 from orchestration.runs.records import ConfigurationKey, Run
-from orchestration.text import count, seconds
+from orchestration.text import count, seconds, series, shortened
 from orchestration.trials.audit import has_many_errors
 
 MOST_NAMED: Final = 3
@@ -26,10 +26,36 @@ MIX_TOLERANCE: Final = 0.05
 
 def incidents(run: Run, configurations: Sequence[Configuration], name: str = "") -> list[Caution]:
     """Return the warnings. A report on several runs passes its ``name`` for this one."""
-    warnings = [*_failures(run, configurations), *_stalls(run, configurations)]
+    warnings = [
+        *_failures(run, configurations),
+        *_stalls(run, configurations),
+        *_absences(run, configurations),
+    ]
     if not name:
         return warnings
     return [Caution(f"{literal(name)}: {warning.cause}") for warning in warnings]
+
+
+def _absences(run: Run, configurations: Sequence[Configuration]) -> Iterator[Caution]:
+    """Say which followers took part. With fewer of them, the same k waits longer."""
+    noun = wording.engine_of(run.manifest).follower_noun
+    places: dict[str, list[ConfigurationKey]] = {}
+    for configuration in configurations:
+        trials = [row for row in run.rows if configuration.has(row) and row.parity.absent]
+        if not trials:
+            continue
+        absent = {row.name_of(replica) for row in trials for replica in row.parity.absent}
+        names = [*map(trials[0].name_of, trials[0].parity.replicas)]
+        present = [literal(name) for name in names if name not in absent]
+        clause = f"no {noun} kept up"
+        if present:
+            share = f"{len(present)} of {count(len(names), noun)}"
+            clause = f"only {share} took part throughout: {series(present)}"
+        places.setdefault(clause, []).append(configuration.key)
+    keys = [configuration.key for configuration in configurations]
+    for clause, named in places.items():
+        where = wording.as_seen(run.manifest, wording.listed(named, among=keys))
+        yield Caution(f"At {where}, {clause}.")
 
 
 def wait_doubts(run: Run, name: str) -> list[Caution]:
@@ -69,7 +95,7 @@ def failure_in_words(configuration: Configuration, noun: str) -> str:
         return ""
     name = max(failing, key=lambda name: failing[name].failed / sum(failing[name]))
     if name:
-        noun = f"{code(sections.shortened(name, NAME_CHARACTERS))} {noun}"
+        noun = f"{code(shortened(name, NAME_CHARACTERS))} {noun}"
     elif configuration.operation != ALL_REQUESTS:
         noun = configuration.operation.replace("_", "-")
     return f"{failing[name].failed:,} of {count(sum(failing[name]), noun)} failed"
@@ -142,7 +168,7 @@ def _describe(
         for configuration in configurations
         if name in configuration.operations and configuration.operations[name].errors
     ]
-    request = literal(sections.shortened(name, NAME_CHARACTERS))
+    request = literal(shortened(name, NAME_CHARACTERS))
     where = _where(run, keys, configurations)
     return f'"{request}" failed at {where} ({sections.counted(errors)})'
 

@@ -1,15 +1,21 @@
-"""The words for a replica check that a sweep and the live page share."""
+"""The words for a replica check, which `parity`, a sweep, its files and the live page share."""
 
+from collections.abc import Iterable
 from typing import Final
 
-from orchestration.engines.interface.engine import Engine
-from orchestration.engines.interface.replica_check import ParityStatus, ReplicaParity
+from orchestration.engines.interface.replica_check import ReplicaParity
 from orchestration.report.markup import code, literal
-from orchestration.report.sections import shortened
-from orchestration.text import count, plural, series
+from orchestration.text import count, plural, series, shortened
 
-NAMED_KEYS: Final = 3
-KEY_CHARACTERS: Final = 60
+NAMED_KEYS: Final = 10
+KEY_CHARACTERS: Final = 40
+_PREDICATES: Final = {
+    "match": "caught up and matched the {leader}",
+    "behind": "stayed behind the {leader}",
+    "mismatch": "differed from the {leader}",
+    "unreachable": "could not be reached",
+    "error": "could not be compared with the {leader}",
+}
 
 
 def all_of(size: int, noun: str) -> str:
@@ -17,17 +23,29 @@ def all_of(size: int, noun: str) -> str:
     return {1: f"the {noun}", 2: f"both {plural(noun)}"}.get(size, f"all {count(size, noun)}")
 
 
-def problem_of(status: ParityStatus, engine: Engine) -> str:
-    """Return the predicate for followers that did not match."""
-    verb = "differed from" if status == "mismatch" else "could not be compared with"
-    return f"{verb} the {engine.leader_noun}"
+def predicate_of(state: str, leader_noun: str) -> str:
+    """Return the words for a `ReplicaParity.state`, which fit one follower or several."""
+    return _PREDICATES[state].format(leader=leader_noun)
+
+
+def describe_problem(check: ReplicaParity, leader_noun: str, when: str = "") -> str:
+    """Return "stayed behind the leader (2 missing or different keys: `a` and `b`)"."""
+    parts = predicate_of(check.state, leader_noun), when, f"({detail_of(check)})"
+    return " ".join(filter(None, parts))
+
+
+def grouped(predicates: Iterable[tuple[str, str]]) -> list[str]:
+    """Return a clause for each predicate, given pairs of a follower's name and its predicate."""
+    groups: dict[str, list[str]] = {}
+    for name, predicate in predicates:
+        groups.setdefault(predicate, []).append(literal(name))
+    return [f"{series(names)} {predicate}" for predicate, names in groups.items()]
 
 
 def detail_of(check: ReplicaParity) -> str:
     """Return why a follower did not match, with the first keys that differ."""
-    keys = [*(check.mismatch_keys or ()), *(check.extra_keys or ())]
-    named = [code(shortened(key, KEY_CHARACTERS)) for key in keys[:NAMED_KEYS]]
-    if len(keys) > NAMED_KEYS:
+    named = [code(shortened(key, KEY_CHARACTERS)) for key in check.named_keys[:NAMED_KEYS]]
+    if len(check.named_keys) > NAMED_KEYS:
         named.append("others")
     parts = [literal(check.detail.removesuffix(".")), series(named)]
     return ": ".join(filter(None, parts)) or "no detail was recorded"

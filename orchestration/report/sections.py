@@ -22,7 +22,7 @@ from orchestration.report.document import (
 from orchestration.report.markup import code, literal
 from orchestration.report.settings import describe, flattened
 from orchestration.runs.folder import LOCUST_PAGE
-from orchestration.text import ABSENT, fixed, plural
+from orchestration.text import ABSENT, fixed, plural, shortened
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -154,9 +154,9 @@ def every_trial(run: Run) -> Table:
 # What the tables of configurations and trials share.
 
 MARGIN = "The value after ± is the margin of the 95% confidence interval."
-NAME_CHARACTERS = 30
 STATUS_TONES: Mapping[str, Tone] = {
-    status: "good" if status in {"ok", "match"} else "bad" for status in TRIAL_STATUSES + PARITIES
+    status: "good" if status in {"ok", "match"} else "bad"
+    for status in (*TRIAL_STATUSES, *PARITIES, "behind", "unreachable")
 }
 
 
@@ -176,12 +176,6 @@ def name_column(heading: str, names: Sequence[str]) -> Column:
         short=[literal(short[name]) for name in names],
         is_key=True,
     )
-
-
-def shortened(name: str, characters: int = NAME_CHARACTERS) -> str:
-    """Omit the middle of a long name: the method is at its start, and the resource at its end."""
-    half = characters // 2
-    return name if len(name) <= characters else f"{name[: half - 1]}…{name[-half:]}"
 
 
 def errors(configuration: Configuration) -> str:

@@ -227,6 +227,8 @@ def run_benchmark(
         why_no_report = (
             "no trial was measured" if is_unusable and not measurement.trials_done else ""
         )
+        if scenario.workload == "seed":
+            output = replace(output, names_copies=output.prints_report)
         return run.conclude(outcome, output, why_no_report=why_no_report)
 
 

@@ -1,15 +1,31 @@
-"""Checks the first trial of a user's own workload, which never counts."""
+"""Runs and checks the first trials of a sweep, which never count."""
 
 from collections import Counter
+from dataclasses import replace
 from typing import Final
 
-from orchestration.config.scenario import Scenario
-from orchestration.errors import QuorumeterError
+from orchestration.config.scenario import PlannedTrial, Scenario
+from orchestration.errors import QuorumeterError, TooFewFollowersError
+from orchestration.runner.measurement import Measurement
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
 from orchestration.text import series
 
 NAMED_ERRORS: Final = 3
+
+
+def run_burn_in(measurement: Measurement, trial: PlannedTrial) -> TrialRow:
+    """Run and set aside a trial, at the largest planned k up to its own that can be measured."""
+    try:
+        row = measurement.run(trial)
+    except TooFewFollowersError:
+        lower = [k for k in measurement.scenario.quorums if k < trial.k]
+        if not lower:
+            raise
+        return run_burn_in(measurement, replace(trial, k=max(lower)))
+    measurement.set_aside(trial, row)
+    measurement.check_leader()
+    return row
 
 
 def check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:

@@ -11,20 +11,20 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from orchestration.analysis.catch_up import mean_catch_up_ms
 from orchestration.analysis.links import Link
 from orchestration.compat import renamed
-from orchestration.config.scenario import BURN_IN, records_of
+from orchestration.config.scenario import BURN_IN
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import (
     DescribesQuorum,
     ReportsFlushes,
-    ReportsWaits,
     RevealsItself,
     SetsQuorum,
     positions_of,
     quorum_setting_of,
 )
-from orchestration.errors import CleanupError, ClusterError
+from orchestration.errors import CleanupError, ClusterError, TooFewFollowersError
 from orchestration.load.contract.tasks import LONGEST_DRAIN_S
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
@@ -34,7 +34,8 @@ from orchestration.runs.folder import timestamp
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
 from orchestration.system.interrupt import Interrupted
-from orchestration.text import count
+from orchestration.text import count, plural
+from orchestration.trials.last_write import LastWriteWatch
 from orchestration.trials.locust import (
     LoadgenError,
     LostWorkerError,
@@ -42,6 +43,7 @@ from orchestration.trials.locust import (
     own_exit_code,
 )
 from orchestration.trials.row import append_row, at_quorum, empty_result, trial_row, with_reason
+from orchestration.trials.waits import TrialWaits
 from orchestration.trials.watch import TrialWatch, compare_after
 
 if TYPE_CHECKING:
@@ -57,7 +59,7 @@ if TYPE_CHECKING:
     from orchestration.runner.lifecycle import ActiveRun
     from orchestration.runner.outcome import RunOutcome
     from orchestration.runner.progress import Progress
-    from orchestration.runs.records import TrialRow
+    from orchestration.runs.records import LastWrite, TrialRow
     from orchestration.trials.locust import TrialRunner
     from orchestration.trials.watch import Observations
 
@@ -94,7 +96,6 @@ class _LoadRun(NamedTuple):
     """A run of the load generator, and what the cluster reports of it.
 
     Attributes:
-        waits: only in a quick sweep, see `Cluster.waits`.
         failure: why the load generator left no result, if it did not.
         quorum_setting: this and the following go into the `TrialRow` as they are.
     """
@@ -102,32 +103,13 @@ class _LoadRun(NamedTuple):
     started_at: str
     result: TrialResult
     observed: Observations
-    waits: Counter[tuple[int, float]]
+    waits: TrialWaits
+    last_write: LastWrite | None
     failure: LoadgenError | None
     quorum_setting: QuorumSetting | None
     round_trip_ms: float | None
     is_log_unchanged: bool
     node_ids: dict[str, str]
-
-
-class _TrialWaits:
-    """The waits of a quick sweep's trial, without those of the burst that loads its records."""
-
-    def __init__(self, scenario: Scenario, cluster: Cluster) -> None:
-        self._read: Callable[[], Counter[tuple[int, float]]] = Counter
-        if scenario.is_quick and isinstance(cluster, ReportsWaits):
-            self._read = cluster.waits
-        self._before = self._after_loading = self._read()
-        self._is_loading = records_of(scenario)[0] > 0
-
-    def note_second(self) -> None:
-        if self._is_loading:
-            self._after_loading, self._is_loading = self._read(), False
-
-    def result(self) -> Counter[tuple[int, float]]:
-        """A trial of one second has no waits after its first."""
-        waits = self._read()
-        return (waits - self._after_loading) or (waits - self._before)
 
 
 class Measurement:
@@ -185,6 +167,9 @@ class Measurement:
         self._infos: dict[ClusterSpec, ClusterInfo] = {}
         self._watches: dict[ClusterSpec, TrialWatch] = {}
         self._shared: dict[PlannedTrial, _LoadRun] = {}
+        self._absent_followers: dict[ClusterSpec, int] = {}
+        self.skipped: set[int] = set()
+        run.manifest.pop("skipped_quorums", None)  # a resumed run tries them again
 
     def execute(self, schedule: TrialSchedule) -> RunOutcome:
         """Start the clusters, follow a schedule, and stop the clusters in any case."""
@@ -219,6 +204,9 @@ class Measurement:
         An attempt that loses a worker is set aside here, and repeated with the replacement. So is
         one whose scheduled tasks needed more users or a longer warm-up, which the next one gets.
         In a quick sweep, the load is sent only for the first call of each block and cluster.
+
+        Raises:
+            TooFewFollowersError: The trial did not run; see `skip`.
         """
         row, failure = self._attempt(trial)
         planned = replace(trial, attempt=1)
@@ -229,8 +217,25 @@ class Measurement:
             row, failure = self._attempt(replace(trial, attempt=self.repeats[planned] + 1))
         return row
 
+    def skip(self, trial: PlannedTrial) -> None:
+        """Record that too few followers were left for a trial."""
+        self.skipped.add(trial.k)
+        self._run.record(skipped_quorums=sorted(self.skipped))
+        followers = plural(self._engine.follower_noun)
+        self.progress.say(f"[skipped] k={trial.k}: too few {followers} can acknowledge writes.")
+
+    def _check_followers(self, k: int, spec: ClusterSpec) -> None:
+        """Go by the last replica check, unless an existing cluster is about to be asked for k."""
+        absent = self._absent_followers.get(spec, 0)
+        if absent and k > spec.followers - absent and (self.scenario.is_quick or not spec.attached):
+            raise TooFewFollowersError(
+                f"Cannot measure k={k}, because {count(absent, self._engine.follower_noun)} of "
+                f"{spec.followers} stayed behind or could not be reached. Check the nodes' logs."
+            )
+
     def _attempt(self, trial: PlannedTrial) -> tuple[TrialRow, LoadgenError | None]:
         spec = self.scenario.cluster_of(trial)
+        self._check_followers(trial.k, spec)
         cluster = self._clusters.use(spec)
         trial = self._needs.provided_for(trial)
         planned = self.scenario.run_of(trial)
@@ -240,13 +245,18 @@ class Measurement:
         result = run.result
         if self.scenario.is_quick:
             self._shared[planned] = run
-            result = at_quorum(result, trial.k, run.waits)
+            result = at_quorum(result, trial.k, run.waits.without_loading)
         info = self._infos[spec]
         row = trial_row(self.scenario, trial, result, info, run.observed, run.started_at)
         if run.failure:
             row = with_reason(row, Reason(Code.LOAD_FAILED, {"text": run.failure.reason}))
+        catch_up_ms = None
+        if row.operation != "read":  # otherwise only the loading of its records was replicated
+            catch_up_ms = mean_catch_up_ms(run.waits.of_all_writes, trial.k, spec.followers)
         row = msgspec.structs.replace(
             row,
+            catch_up_ms=catch_up_ms,
+            last_write=run.last_write if trial.k == planned.k else None,
             quorum_setting=run.quorum_setting,
             round_trip_ms=run.round_trip_ms,
             is_log_unchanged=run.is_log_unchanged,
@@ -347,7 +357,7 @@ class Measurement:
             watch = self._watches[spec] = TrialWatch(cluster, attached, compare=compare)
         started_at = timestamp(now())
         failure = None
-        waits = _TrialWaits(self.scenario, cluster)
+        waits = TrialWaits(self.scenario, cluster)
         position = self._position(cluster)
         setting = quorum_setting_of(cluster)
         round_trips_ms: list[float | None] = []
@@ -363,15 +373,17 @@ class Measurement:
         if isinstance(cluster, AttachedCluster):
             url, trial = cluster.load_url, replace(trial, key_prefix=cluster.key_prefix)
         self._next_watch_s = time.monotonic() + WATCH_INTERVAL_S
+        last_write = LastWriteWatch(self.scenario, cluster, self._folder.trial(trial))
         watch.begin()
         try:
-            result = self._run_trial(
-                self._with_load(trial),
-                url,
-                self._folder.trial(trial),
-                partial(self._on_row, waits),
-                sample,
-            )
+            with last_write:
+                result = self._run_trial(
+                    self._with_load(trial),
+                    url,
+                    self._folder.trial(trial),
+                    partial(self._on_row, waits),
+                    sample,
+                )
         except UnfitWorkerError:
             raise
         except LoadgenError as error:
@@ -386,11 +398,14 @@ class Measurement:
         node_ids = {node.url: node.node_id for node in cluster.nodes}
         self.progress.comparing()
         observed = watch.observations(result)  # once the followers have acknowledged all writes
+        waits.finish()
+        self._absent_followers[spec] = len(observed.parity.absent)
         return _LoadRun(
             started_at,
             result,
             observed,
-            waits.result(),
+            waits,
+            last_write.comparison(result),
             failure,
             quorum_setting=setting,
             round_trip_ms=known_ms[len(known_ms) // 4] if known_ms else None,
@@ -405,7 +420,7 @@ class Measurement:
             cluster.check_quorum_unchanged()
             self._next_watch_s = time.monotonic() + WATCH_INTERVAL_S
 
-    def _on_row(self, waits: _TrialWaits, row: TimelineRow) -> None:
+    def _on_row(self, waits: TrialWaits, row: TimelineRow) -> None:
         waits.note_second()
         self._watch_quorum()
         self._application.check(has_responded=row.completed > 0, at_s=row.t_s)

@@ -11,7 +11,7 @@ from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import OUT_REMEDY, to_json
-from orchestration.runs.latest import publish
+from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE, publish
 from orchestration.shell import quote
 from orchestration.system.files import check_replaceable, replace_file, suggesting
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
@@ -34,6 +34,7 @@ class OutputOptions:
     is_strict: bool = False
     has_locust_html: bool = True
     prints_report: bool = True
+    names_copies: bool = False
 
 
 def report_run(
@@ -58,8 +59,13 @@ def report_run(
         is_quiet = output.is_quiet or bool(problem)  # the problem names the report
         print_results(report.results, report.document, page, replace(output, is_quiet=is_quiet))
     if root is not None:
-        for refusal in publish(root, folder):
+        refusals = publish(root, folder)
+        for refusal in refusals:
             print_note(refusal)
+        if output.names_copies and not output.is_quiet:
+            place = folder if refusals else root
+            print_note(f"Chart: {place / CHART_FILE}")
+            print_note(f"Summary: {place / PERF_SUMMARY_FILE}")
         write_index(root)
     hint = ""
     if outcome.status != "complete" and run_type.to_finish:

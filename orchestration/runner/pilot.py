@@ -16,6 +16,7 @@ from orchestration.config.scenario import BURN_IN, burn_ins, plan
 from orchestration.findings.causes import separating_delay, usable_cores
 from orchestration.findings.foreseen import link_waits
 from orchestration.findings.validity import is_upper_bound
+from orchestration.runner.burn_in import run_burn_in
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
 from orchestration.system.machine import machine
@@ -174,10 +175,8 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
             duration_s=burn_in.duration_s if burn_in else short_s,
             pilot_step=len(strains) + 1,
         )
-        row = measurement.run(trial)
-        measurement.set_aside(trial, row)
-        measurement.check_leader()
-        added_ms = [wait_ms - waits_ms[trial.k] for k, wait_ms in waits_ms.items() if k != trial.k]
+        row = run_burn_in(measurement, trial)
+        added_ms = [wait_ms - waits_ms[row.k] for k, wait_ms in waits_ms.items() if k != row.k]
         rows.append(row)
         strains.append(strain_of(rows[-1], added_ms))
     pilot = msgspec.structs.replace(

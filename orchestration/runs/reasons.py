@@ -61,6 +61,7 @@ class Code(StrEnum):
     CONTENTION_UNKNOWN = "contention_unknown"
     KEYS_DIFFER = "keys_differ"
     REPLICA_DIFFERS = "replica_differs"
+    REPLICA_BEHIND = "replica_behind"
     REPLICA_UNCHECKED = "replica_unchecked"
     NO_MODEL = "no_model"
     BUSY_DIFFERENCE = "busy_difference"
@@ -187,6 +188,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     ),
     Code.KEYS_DIFFER: _Wording("{url} differs from the {leader} in these keys: {keys}"),
     Code.REPLICA_DIFFERS: _Wording("{url} differs from the {leader}: {detail}"),
+    Code.REPLICA_BEHIND: _Wording("{url} stayed behind the {leader}: {detail}"),
     Code.REPLICA_UNCHECKED: _Wording("{url} could not be compared with the {leader}: {detail}"),
     Code.NO_MODEL: _Wording("{text}"),
     Code.BUSY_DIFFERENCE: _Wording("the difference reflects a busy machine, not the quorum"),

@@ -19,7 +19,7 @@ from orchestration.analysis.links import Link, same_links
 from orchestration.compat import renamed
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.scenario import PlannedTrial
-from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.engines.released import manifests
@@ -116,6 +116,18 @@ class MachineUse(msgspec.Struct, frozen=True):
     crowded: float | None = None
 
 
+class LastWrite(msgspec.Struct, frozen=True):
+    """The replicas right after the last write of a trial. This affects no verdict.
+
+    Attributes:
+        parity: the followers that could be read. One that differed is ``behind``.
+        after_ms: the time from the end of the measured period until all had been read.
+    """
+
+    parity: Parity
+    after_ms: float
+
+
 class ConfigurationKey(msgspec.Struct, frozen=True):
     """What the trials of a configuration have in common, within a run and from run to run.
 
@@ -189,6 +201,9 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         backlogs: with ``tasks``, the ``open_at_start`` and ``open_at_end`` of each request name.
         fastest_ms: with ``tasks``, the shortest latency of each request name.
         stall_ms: the length of the longest stall; absent if there was none.
+        catch_up_ms: the mean catch-up time, including the warm-up. Only the built-in store has it,
+            and only if every follower acknowledged all writes.
+        last_write: only for the seed workload on the built-in store.
         status: the status.
         reason: why the status is not ``ok``, for people.
         reason_code: the reason for programs, as a code from ``orchestration/runs/reasons.py``.
@@ -253,6 +268,8 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     backlogs: dict[str, tuple[int, int]] = {}
     fastest_ms: dict[str, float] = {}
     stall_ms: float = 0.0
+    catch_up_ms: float | None = None
+    last_write: LastWrite | None = None
     status: TrialStatus = msgspec.field(default="ok", name="stamp")
     reason: str = ""
     reason_code: str = ""
@@ -284,6 +301,9 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         if self.reason_code:
             return Reason(self.reason_code, self.reason_values)
         return Reason(Code.OTHER, {"text": self.reason}) if self.reason else Reason(Code.UNRECORDED)
+
+    def name_of(self, replica: ReplicaParity) -> str:
+        return self.node_ids.get(replica.url, replica.url)
 
     @property
     def is_custom(self) -> bool:
@@ -370,6 +390,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         cached_flush_setting: the leader's setting, if it lets flushed writes stay in the drive's
             cache.
         pilot: None or absent without a pilot.
+        skipped_quorums: the values of k whose trials a sweep skipped, because too few followers
+            could acknowledge writes.
     """
 
     run: str
@@ -401,6 +423,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     status: str = "complete"
     planned_trials: int | None = None
     pilot: Pilot | None = None
+    skipped_quorums: tuple[int, ...] = ()
 
     def __post_init__(self) -> None:
         _ = self.settings  # a damaged scenario must fail while the file is read
@@ -495,6 +518,11 @@ class Run(msgspec.Struct, frozen=True):
     def has_mismatch(self) -> bool:
         """Whether the replicas differed after any trial. Later trials can overwrite such keys."""
         return any(row.parity.status == "mismatch" for row in (*self.rows, *self.set_aside))
+
+    @property
+    def lacks_followers(self) -> bool:
+        """Whether a follower was behind or unreachable. Such a run has results, but is no pass."""
+        return bool(self.manifest.skipped_quorums) or any(row.parity.absent for row in self.rows)
 
 
 def response_histogram(part: OperationRow) -> LatencyCounts:

@@ -99,6 +99,8 @@ class Evidence:
         k: how many followers the headline operation waits for.
         link_wait_ms: how long it waits for them on average if only the links take time.
         sent: the most writes that the store can have counted; None if there may be other clients.
+        lacks_followers: whether a follower was behind or unreachable. The acknowledged writes still
+            had their quorum, so their latency is valid.
         is_custom: whether the workload is the user's own, whose requests may commit any number of
             times, or wait for each other's locks.
         has_think_time: whether its users may pause between requests by design.
@@ -129,6 +131,7 @@ class Evidence:
     stored: int | None
     has_ended_early: bool
     parity: ParityStatus
+    lacks_followers: bool = False
     unconfirmed: int = 0
     queued: int = 0
     connections: int = 0
@@ -294,7 +297,7 @@ def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
         return "invalid", Reason(Code.NO_SUCCESS)
     if evidence.parity == "mismatch":
         return "invalid", Reason(Code.REPLICAS_DIFFER)
-    if evidence.parity == "error":
+    if evidence.parity == "error" and not evidence.lacks_followers:
         return "invalid", Reason(Code.REPLICAS_UNCHECKED)
     if evidence.unconfirmed:
         return "invalid", Reason(Code.QUORUM_BYPASSED, {"writes": evidence.unconfirmed})

@@ -47,6 +47,7 @@ _OPTIONAL = (
     "backlogs",
     "fastest_ms",
     "stall_ms",
+    "last_write",
 )
 
 
@@ -83,6 +84,8 @@ def trial_row(
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
     mean_s = (describe_ms(total.histograms["response"])["mean"] or 0.0) / 1_000
     stall_ms = longest_stall_ms(result, scenario.processes)
+    if scenario.total_requests and stall_ms <= wait.max_ms:
+        stall_ms = 0.0  # the last of these requests waits for its links while no others are sent
     evidence = Evidence(
         offered=result.offered,
         completed=result.completed,
@@ -105,6 +108,7 @@ def trial_row(
         stored=observed.stored,
         has_ended_early=result.ended_early,
         parity=observed.parity.status,
+        lacks_followers=bool(observed.parity.absent),
         unconfirmed=observed.unconfirmed,
         queued=result.queued,
         connections=result.connections,
@@ -296,6 +300,8 @@ def append_row(path: Path, row: TrialRow) -> None:
         for name, value in msgspec.to_builtins(row).items()
         if name not in _UNSTORED and (value or name not in _OPTIONAL)
     }
+    if row.catch_up_ms is None:
+        del fields["catch_up_ms"]
     with path.open("a", encoding="utf-8") as file:
         file.write(json.dumps(renamed.with_old_names(fields), allow_nan=False) + "\n")
 

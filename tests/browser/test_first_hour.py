@@ -337,7 +337,9 @@ def test_example_of_the_guide_gets_the_leader_of_a_new_cluster(tool, tmp_path):
     assert [(row["users"], row["duration_s"], row["errors"]) for row in rows_of(tmp_path)] == [
         (4, 1, {})
     ] * 2
-    assert re.search(r"Parity: both followers matched .* \([1-9]\d* keys\)", done.stdout)
+    assert re.search(
+        r"Parity: both followers caught up and matched .*, [1-9]\d* keys\)", done.stdout
+    )
 
 
 def test_follower_that_differs_fails_the_sweep_and_its_key_is_named(tool, locustfile, tmp_path):
@@ -359,7 +361,7 @@ def test_sweep_uses_the_cluster_of_up_and_restores_its_k(tool, locustfile, tmp_p
         options = ["-f", locustfile(f"    host = {url.replace('127.0.0.1', 'localhost')!r}")]
     done = tool.run("sweep", *options, "--k=2", *ONE_TRIAL, "--out", tmp_path)
     assert_told(done.returncode, tmp_path)
-    assert "Parity: both followers matched the leader" in done.stdout
+    assert "Parity: both followers caught up and matched the leader" in done.stdout
     assert UNDO not in done.stderr
     with http_client(timeout_s=20) as client:
         assert client.get(f"{url}/dump").json().keys() == {"key-1", "key-2", "key-3"}
@@ -380,7 +382,7 @@ def test_file_that_names_another_host_is_never_redirected(
     assert other.client.get(f"{url}/dump").json() == {}
 
     advised = tool.run(*sweep, "--attach", other.leader.url, "--yes", "--out", tmp_path)
-    assert "Parity: both followers matched the leader" in advised.stdout
+    assert "Parity: both followers caught up and matched the leader" in advised.stdout
     assert advised.stderr.count(UNDO) == 1  # Quorumeter did not start that cluster
 
 
@@ -451,7 +453,9 @@ def test_web_runs_the_file_follows_a_failover_and_ends_with_its_results(tool, lo
             assert (state["chosen"]["load"], state["rows"][0]["failed"]) == ("3", "0")
 
             page.get_by_role("button", name="Compare now").click()
-            expect(page.locator("#parity")).to_contain_text("both followers matched the leader")
+            expect(page.locator("#parity")).to_contain_text(
+                "both followers caught up and matched the leader"
+            )
             web.await_writes()  # the load has resumed
 
             web.click("delays", "1:3")
@@ -466,7 +470,7 @@ def test_web_runs_the_file_follows_a_failover_and_ends_with_its_results(tool, lo
     assert UNDO not in said + ending
     assert "curl" not in said + ending
     assert re.search(r"^ +PUT /kv/\{key\} .* [1-9][\d,]* +0\b", ending, re.MULTILINE)
-    assert "Parity: both followers matched the leader" in ending
+    assert "Parity: both followers caught up and matched the leader" in ending
 
 
 def test_web_with_users_has_a_closed_loop_and_names_a_key_that_differs(tool, tmp_path):

@@ -33,10 +33,12 @@ def test_short_sweep_measures_each_k_and_compares_the_replicas(tool, tmp_path):
     rows = {row["k"]: row for row in rows_of(tmp_path)}
     assert {k: row["parity"]["status"] for k, row in rows.items()} == {0: "match", 2: "match"}
     assert re.fullmatch(
-        r"Parity: both followers matched the leader after each of 2 trials \([1-9]\d* keys?\)\.",
+        r"Parity: both followers caught up and matched the leader \(2 trials, [1-9]\d* keys?\)\.",
         done.stdout.splitlines()[-1],
     )
     assert rows[2]["response_ms"]["p50"] >= 99
+    assert rows[0]["catch_up_ms"] >= 99
+    assert rows[2]["catch_up_ms"] == 0
     assert (tmp_path / "latest" / "quorum_vs_latency.png").read_bytes()[:4] == b"\x89PNG"
     assert (tmp_path / "latest" / "report.html").stat().st_size
 
@@ -52,7 +54,7 @@ def test_a_follower_that_differs_is_named_with_its_key(tool, tmp_path):
     assert done.returncode == 1, done.stderr
     assert done.stdout.splitlines()[-1] == (
         f"Parity: follower2 at {second} differed from the leader after the trial "
-        "(1 missing or different key and 0 extra keys: `key-1`)."
+        "(1 missing or different key: `key-1`)."
     )
 
 

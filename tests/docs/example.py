@@ -160,9 +160,9 @@ def with_figures(page):
     return f"{before}{BEGIN}\n\n{figures()}\n\n{END}{after}"
 
 
-def printed_by(print_output):
+def printed_by(print_output, columns=88):
     with (
-        patch.dict(os.environ, COLUMNS="88"),
+        patch.dict(os.environ, COLUMNS=str(columns)),
         patch("rich.console.detect_legacy_windows", return_value=False),  # it has one column less
         redirect_stdout(io.StringIO()) as output,
     ):
@@ -182,9 +182,11 @@ def document_of(folder):
     return run_type.document(run, run_type.summarise(run))
 
 
-def with_run(folder, page):
+def with_run(folder, page, columns=88):
     page_of_run = document_of(folder)
-    return with_output(page, printed_by(lambda: print_document(make_console(), page_of_run)))
+    return with_output(
+        page, printed_by(lambda: print_document(make_console(), page_of_run), columns)
+    )
 
 
 def with_searches(page):
@@ -202,7 +204,7 @@ def with_prediction(page):
 
 
 PARTS = {
-    README: lambda page: with_run(DEFAULT_SWEEP, with_figures(page)),
+    README: lambda page: with_run(DEFAULT_SWEEP, with_figures(page), columns=80),
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
     GUIDES / "throughput.md": with_searches,

@@ -18,9 +18,8 @@ from orchestration.engines.interface.unknown import (
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
 from orchestration.report.markup import code
-from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import exact, series
+from orchestration.text import exact, series, shortened
 
 
 class Status(Enum):

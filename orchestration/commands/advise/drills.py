@@ -21,8 +21,7 @@ from orchestration.commands.advise.summary import ExistingCluster
 from orchestration.commands.drill import sentences
 from orchestration.report.document import Table, words
 from orchestration.report.markup import code, literal
-from orchestration.report.sections import shortened
-from orchestration.text import ABSENT, count, seconds, seconds_span, series, span
+from orchestration.text import ABSENT, count, seconds, seconds_span, series, shortened, span
 
 LEAVE_OUT: Final = (
     "To leave out a drill from before a fix, move its folder elsewhere, or pass the folders of the "

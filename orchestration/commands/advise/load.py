@@ -16,9 +16,8 @@ from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.validity import with_headline
 from orchestration.report.markup import code
-from orchestration.report.sections import shortened
 from orchestration.runs.records import Run
-from orchestration.text import exact, plural
+from orchestration.text import exact, plural, shortened
 
 REMEDIES: Final = (
     "The usual remedies are fewer commits per request, no row that many requests update, a larger "

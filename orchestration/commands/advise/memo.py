@@ -29,9 +29,8 @@ from orchestration.engines.interface.unknown import (
 from orchestration.findings.wording import percent_change
 from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
-from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, latency_decimals, seconds, series, share
+from orchestration.text import count, latency_decimals, seconds, series, share, shortened
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

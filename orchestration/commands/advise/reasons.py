@@ -38,9 +38,17 @@ from orchestration.engines.interface.unknown import (
 )
 from orchestration.findings.figure import Figure
 from orchestration.report.markup import code, literal
-from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, estimated, fixed, latency_decimals, seconds_span, series, span
+from orchestration.text import (
+    count,
+    estimated,
+    fixed,
+    latency_decimals,
+    seconds_span,
+    series,
+    shortened,
+    span,
+)
 
 
 def risk_without_quorum(k: Literal[0] | HiddenQuorum, *, is_tested: bool = False) -> str:

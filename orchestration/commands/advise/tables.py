@@ -36,7 +36,6 @@ from orchestration.report.document import (
 )
 from orchestration.report.marks import origin_notes
 from orchestration.report.markup import literal
-from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import (
     ABSENT,
@@ -46,6 +45,7 @@ from orchestration.text import (
     latency_decimals,
     plural,
     share,
+    shortened,
 )
 
 if TYPE_CHECKING:

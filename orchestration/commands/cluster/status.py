@@ -19,14 +19,16 @@ from orchestration.engines.interface.administration import Administration, admin
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
+from orchestration.report.markup import plain
+from orchestration.report.parity import detail_of, grouped, predicate_of
 from orchestration.runner.clusters import identify_cluster, password_of, report_leftover
 from orchestration.system.terminal import (
     make_console,
-    one_line,
     print_note,
     print_problem,
     print_whole,
 )
+from orchestration.text import count
 
 
 def status(
@@ -63,7 +65,7 @@ def parity(
     engine: str | None = None,
     password_file: Path | None = None,
 ) -> int:
-    """Compare all replicas; exit code 1 if a replica differs, 2 if one could not be compared."""
+    """Compare all replicas; exit code 1 if a replica differs, 2 if one is behind or unchecked."""
     with _administer(attach_url, engine, password_file) as cluster:
         is_changed = report_leftover(cluster.leftover())
         result = cluster.compare(print_note)
@@ -73,9 +75,12 @@ def parity(
         print_whole(make_console(), _parity_table(result))
     code = OF_PARITY[result.status]
     if code != ExitCode.OK:
-        urls = [replica.url for replica in result.replicas if replica.status == result.status]
-        verdict = "differ from the leader" if code is ExitCode.VIOLATED else "could not be compared"
-        print_problem(f"These replicas {verdict}: {', '.join(urls)}.")
+        clauses = grouped(
+            (check.url, predicate_of(check.state, "leader"))
+            for check in result.replicas
+            if check.status != "match"
+        )
+        print_problem(plain(f"{'; '.join(clauses)}."))
     return ExitCode.UNKNOWN if is_changed and code == ExitCode.OK else code
 
 
@@ -99,13 +104,12 @@ def _administer(
 
 def _parity_table(result: Parity) -> Table:
     url = Column("replica", no_wrap=True)
-    table = Table(url, "status", "differing keys", "extra keys", "detail", box=box.SIMPLE_HEAD)
-    for replica in result.replicas:
-        table.add_row(
-            replica.url,
-            replica.status,
-            " ".join(map(one_line, replica.mismatch_keys or ())),
-            " ".join(map(one_line, replica.extra_keys or ())),
-            replica.detail,
-        )
+    table = Table(url, "status", Column("detail", overflow="fold"), box=box.SIMPLE_HEAD)
+    for check in result.replicas:
+        detail = check.detail
+        if check.status != "match":
+            detail = plain(detail_of(check))
+        elif result.key_count is not None:
+            detail = count(result.key_count, "key")
+        table.add_row(check.url, check.state, detail)
     return table

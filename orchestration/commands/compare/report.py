@@ -39,9 +39,9 @@ from orchestration.report.document import (
 )
 from orchestration.report.marks import cautions, origin_notes
 from orchestration.report.markup import literal
-from orchestration.report.sections import PERCENTILES, name_column, shortened
+from orchestration.report.sections import PERCENTILES, name_column
 from orchestration.runs.records import response_histogram
-from orchestration.text import ABSENT, fixed, latency_decimals, series
+from orchestration.text import ABSENT, fixed, latency_decimals, series, shortened
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

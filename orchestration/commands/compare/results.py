@@ -35,9 +35,8 @@ from orchestration.findings.validity import (
 from orchestration.findings.wording import hidden_quorum, labels, load_options
 from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.markup import code
-from orchestration.report.sections import shortened
 from orchestration.runs.records import ConfigurationKey, TrialStatus
-from orchestration.text import count, exact, fixed, latency_decimals, series, span
+from orchestration.text import count, exact, fixed, latency_decimals, series, shortened, span
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -118,12 +117,14 @@ class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_
         figures: by metric: ``mean``, ``p50``, ``p95``, ``p99``, ``p99_over_p50``, ``spread`` and
             ``achieved_rate``.
         requests: by request name or further operation, the latencies in the form of ``figures``.
+        lacks_followers: whether a follower was behind or unreachable in either run.
     """
 
     trials: tuple[int, int]
     statuses: tuple[TrialStatus, TrialStatus] = msgspec.field(name="stamps")
     figures: dict[str, MetricChange]
     requests: dict[str, dict[str, MetricChange]] = msgspec.field(default_factory=dict)
+    lacks_followers: bool = False
 
     @property
     def key(self) -> ConfigurationKey:
@@ -198,7 +199,8 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
         For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
         """
         if self.only_in_base or any(
-            configuration.statuses[0] != "ok" for configuration in self.configurations
+            configuration.statuses[0] != "ok" or configuration.lacks_followers
+            for configuration in self.configurations
         ):
             return True
         metrics = self.metrics
@@ -301,6 +303,7 @@ def _compare_configuration(
         statuses=(worst_status(base), worst_status(new)),
         figures=metrics,
         requests=_compare_requests(base, new, margin_percent),
+        lacks_followers=any(row.parity.absent for row in (*base, *new)),
     )
 
 

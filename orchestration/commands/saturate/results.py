@@ -176,7 +176,8 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
         run, engine, followers, seed, ack, status, trials_done, missing, sentence, headline: as in a
             sweep's ``summary.json``.
         workload, operation: the workload, and the operation whose latency was checked.
-        verdict: ``violated`` if replicas differ, and ``unknown`` if no k has a result.
+        verdict: ``violated`` if replicas differ, and ``unknown`` if no k has a result, or a
+            follower was behind or unreachable at a rate that is reported as sustained.
         objective, quantity: the SLO and its statistic, for example ``p99 < 50ms`` and ``p99``.
         limit_ms: its limit, for example 50.
         precision: the relative difference between neighboring rates.
@@ -377,6 +378,9 @@ def effect_on_rate(result: QuorumResult, base: QuorumResult) -> Effect:
 def _verdict(run: Run, results: Sequence[QuorumResult]) -> RunVerdict:
     if run.has_mismatch:
         return "violated"
+    sustained = {result.k: result.rate or 0.0 for result in results}
+    if any(row.parity.absent and (row.rate or 0.0) <= sustained.get(row.k, 0) for row in run.rows):
+        return "unknown"
     return "valid" if any(result.found != "unknown" for result in results) else "unknown"
 
 

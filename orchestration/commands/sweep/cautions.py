@@ -8,7 +8,7 @@ from orchestration.commands.sweep.headline import same_except_k
 from orchestration.commands.sweep.next_command import suggest
 from orchestration.commands.sweep.results import Summary
 from orchestration.findings import causes, wording
-from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.findings.configurations import Configuration, measured_ms, valid_among
 from orchestration.findings.figure import TOO_HIGH, UNRELIABLE
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
@@ -24,6 +24,10 @@ from orchestration.trials.local_target import is_on_this_machine
 
 # These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
+# The parity line has these.
+REPLICA_NOTES: Final = frozenset(
+    {Code.KEYS_DIFFER, Code.REPLICA_DIFFERS, Code.REPLICA_BEHIND, Code.REPLICA_UNCHECKED}
+)
 # The usual remedies of these reasons are guesses, which give way to that of the measured cause.
 GUESSED: Final = (Code.CPU_CONTENTION, Code.BACKLOG, Code.LAG_SHARE, Code.GENERATOR_CPU)
 DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
@@ -33,7 +37,7 @@ HARMLESS: Final = Caution(
 )
 
 
-def status(summary: Summary) -> Judgement:
+def status(run: Run, summary: Summary) -> Judgement:
     configurations = summary.configurations
     if summary.verdict == "violated" or summary.status != "complete" or not configurations:
         return sections.measured(summary.verdict, summary.status)
@@ -48,7 +52,9 @@ def status(summary: Summary) -> Judgement:
         return Judgement(
             "Measurement", f"overload at {wording.listed(overloaded, among=keys)}", "bad"
         )
-    if summary.doubt:
+    if run.lacks_followers:
+        text = f"incomplete (a {wording.engine_of(run.manifest).follower_noun} was missing)"
+    elif summary.doubt:
         text = f"inconclusive ({DOUBTS[summary.doubt]})"
     elif doubtful:
         text = f"doubtful latency at {wording.listed(doubtful, among=keys)}"
@@ -113,6 +119,7 @@ def _marks(
         for statistic in configuration.shown_ms.keys() & STATISTICS:
             values.append((label, configuration.shown_ms[statistic]))
             matters |= _is_doubtful(configurations, configuration, statistic)
+        values += [(label, figure) for figure in configuration.rough_ms.values()]
         for request in (
             configuration.operations.values()
             if is_by_request or configuration.k == summary.main_k
@@ -149,12 +156,13 @@ def _notes(
         (note.reason, configuration.key)
         for configuration in configurations
         for note in configuration.remarks
-        if note.reason.code not in METHOD_NOTES and not (note.missing and configuration.shown_ms)
+        if note.reason.code not in METHOD_NOTES | REPLICA_NOTES
+        and not (note.missing and configuration.shown_ms)
     ):
         why = literal(reason.describe(run.manifest.engine).removesuffix("."))
         yield Caution(f"At {wording.listed(named, among=keys)}, {why}.", reason.remedy)
     measured = [
-        configuration.shown_ms for configuration in configurations if configuration.shown_ms
+        measured_ms(configuration) for configuration in configurations if configuration.shown_ms
     ]
     lacking = [name for name in STATISTICS if any(name not in shown for shown in measured)]
     if lacking and not summary.advice:  # longer trials of a distorted run would not help

@@ -4,26 +4,35 @@ from __future__ import annotations
 
 import textwrap
 from itertools import pairwise, product
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 import numpy as np
 
 from orchestration.analysis.guarantees import majority_quorum
+from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep import derived
 from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.requests import decimals_of, names_by_cost
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.findings import wording
-from orchestration.findings.configurations import response_times
+from orchestration.findings.configurations import measured_ms, response_times
 from orchestration.findings.figure import text_of
 from orchestration.findings.validity import model_of
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, TICK_PERCENTS, VERMILLION
+from orchestration.report.charts import (
+    BLUE,
+    GREEN,
+    GREY,
+    INK,
+    MANY_KS,
+    PURPLE,
+    TICK_PERCENTS,
+    VERMILLION,
+)
 from orchestration.report.marks import point_style
 from orchestration.report.markup import spans
-from orchestration.report.sections import shortened
-from orchestration.text import exact, plural
+from orchestration.text import exact, plural, shortened, span
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -33,13 +42,31 @@ if TYPE_CHECKING:
 
     from orchestration.commands.sweep.results import Summary
     from orchestration.findings.configurations import Configuration
+    from orchestration.findings.figure import Figure as Measured
     from orchestration.report.charts import LineEnd
     from orchestration.runs.records import Run, TrialRow
 
 # --------------------------------------------------------------------------------------------------
 # The main chart: latency against the write quorum, with the prediction.
 
-SERIES = (("mean", BLUE, "o"), ("p99", VERMILLION, "s"))
+
+class Series(NamedTuple):
+    """A statistic in the chart. One without values is drawn as a thin line, without its trials."""
+
+    name: str
+    colour: str
+    marker: str
+    values: Literal["above", "below"] | None = None
+
+
+MEAN = Series("mean", BLUE, "o", "below")
+P99 = Series("p99", VERMILLION, "s", "above")
+CATCH_UP = Series("catch-up", GREEN, "o", "above")
+SEED_SERIES = (Series("p50", INK, "v"), Series("p95", PURPLE, "D"), MEAN, P99)
+LINE_LABELS = {"p50": "median", CATCH_UP.name: "mean"}
+# The chart of the catch-up time is below that of the latency.
+HEIGHT_RATIOS = (2.3, 1)
+TALL_SIZE_INCHES = (6.4, 5.8)
 # The axis is logarithmic if the largest value is more than this many times the largest mean.
 LOG_RATIO = 20.0
 # The width of a character in a label. A phone enlarges labels to 14 points.
@@ -48,11 +75,12 @@ LONGEST_NAME = 24
 NAME_LINES = 4
 
 
-def _main_figure(run: Run, summary: Summary, subtitle: str, title: str = "") -> Figure:
+def _main_figure(
+    run: Run, summary: Summary, subtitle: str, title: str = "", *, is_tall: bool = False
+) -> Figure:
     title = title or "".join(span.text for span in spans(summary.title))
-    return report_charts.new_figure(
-        title, subtitle, derived.footnote(run), report_charts.MAIN_SIZE_INCHES
-    )
+    size_inches = TALL_SIZE_INCHES if is_tall else report_charts.MAIN_SIZE_INCHES
+    return report_charts.new_figure(title, subtitle, derived.footnote(run), size_inches)
 
 
 def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
@@ -64,26 +92,66 @@ def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
 
 def draw_quorums(run: Run, summary: Summary, title: str = "") -> Figure:
     configurations = summary.configurations
+    catch_ups = [each.catch_up_ms for each in configurations if each.catch_up_ms]
+    has_catch_up = any(shown.value for shown in catch_ups)
+    decimals = page_decimals(configurations)
+    statistics = SEED_SERIES if run.manifest.settings.workload == "seed" else (MEAN, P99)
+    rows = [statistics, (CATCH_UP,)] if has_catch_up else [statistics]
     with report_charts.style():
-        subtitle = f"{_subtitle(run, configurations)} Small dots are single trials."
-        figure = _main_figure(run, summary, subtitle, title)
+        figure = _main_figure(run, summary, _key(run, configurations), title, is_tall=has_catch_up)
         if not (panels := _panels(configurations)):
             return figure
-        place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2, "wspace": 0.08}
-        grid = figure.subplots(1, len(panels), sharey=True, squeeze=False, gridspec_kw=place)[0]
-        _set_scale(grid[0], configurations)
-        grid[0].set_ylabel("latency (ms)")
-        for axes, (panel_title, group) in zip(grid, panels, strict=True):
+        place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2}
+        grid = figure.subplots(
+            len(rows),
+            len(panels),
+            sharey="row",
+            squeeze=False,
+            height_ratios=HEIGHT_RATIOS[: len(rows)],
+            gridspec_kw=place | {"wspace": 0.08, "hspace": 0.25},
+        )
+        _set_scale(grid[0, 0], configurations)
+        grid[0, 0].set_ylabel("latency (ms)")
+        if has_catch_up:
+            _set_catch_up_axis(grid[1, 0], catch_ups)
+        for axes, (panel_title, _) in zip(grid[0], panels, strict=True):
             axes.set_title(panel_title, size=12, loc="left", pad=26)
-            _set_ks(axes, run, is_narrow=len(panels) > 1)
-            _shade_zone(axes, run, has_label=axes is grid[0])
-            ends = [
-                _draw_series(axes, group, run.rows, series, page_decimals(configurations))
-                for series in SERIES
-                if any(series[0] in configuration.shown_ms for configuration in group)
-            ]
-        report_charts.label_line_ends(grid[-1], ends, size=13)
+        for row_axes, row_series in zip(grid, rows, strict=True):
+            for axes, (_, group) in zip(row_axes, panels, strict=True):
+                _set_ks(axes, run, is_narrow=len(panels) > 1)
+                _shade_zone(axes, run, has_label=axes is grid[0, 0])
+                axes.label_outer()
+                ends = [
+                    _draw_series(axes, group, run.rows, series, decimals)
+                    for series in row_series
+                    if any(_measured(configuration, series) for configuration in group)
+                ]
+            report_charts.label_line_ends(row_axes[-1], ends, size=13)
     return figure
+
+
+def _key(run: Run, configurations: Sequence[Configuration]) -> str:
+    sentences = [_subtitle(run, configurations)]
+    if any(configuration.trials > 1 for configuration in configurations):
+        sentences.append("Small dots are single trials.")
+    if counts := sorted(each.headline_ok for each in configurations if "p99" in each.rough_ms):
+        samples = span(map(exact, (counts[0], counts[-1])))
+        sentences.append(f"High percentiles of {samples} samples are rough.")
+    return " ".join(sentences)
+
+
+def _set_catch_up_axis(axes: Axes, catch_ups: Sequence[Measured]) -> None:
+    top = max(shown.value for shown in catch_ups)
+    axes.set(ylim=(0, 1.45 * top), ylabel="catch-up (ms)")
+    axes.yaxis.set_major_formatter(lambda value, _: exact(value))
+    title = "From the acknowledgment until all followers have the write"
+    axes.set_title(title, size=11, loc="left", color=GREEN)
+
+
+def _measured(configuration: Configuration, series: Series) -> Measured | None:
+    if series is CATCH_UP:
+        return configuration.catch_up_ms
+    return measured_ms(configuration).get(series.name)
 
 
 def _panels(configurations: Sequence[Configuration]) -> list[tuple[str, list[Configuration]]]:
@@ -101,29 +169,37 @@ def _draw_series(
     axes: Axes,
     configurations: Sequence[Configuration],
     rows: Sequence[TrialRow],
-    series: tuple[str, str, str],
+    series: Series,
     decimals: int,
 ) -> LineEnd:
     """Draw a statistic at each k, with its interval, its value, and a small dot for each trial."""
-    name, colour, marker = series
-    _draw_prediction(axes, configurations, name, colour)
-    points = [
-        (configuration, configuration.shown_ms[name])
-        for configuration in configurations
-        if name in configuration.shown_ms
-    ]
+    name, colour, marker, values = series
+    points = [(each, shown) for each in configurations if (shown := _measured(each, series))]
     has_room = all(len(text_of(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
-    is_above = name == "p99"
+    is_above = values == "above"
     top = axes.get_ylim()[1]
+    if values:
+        _draw_prediction(axes, configurations, series)
+    else:
+        heights = [min(shown.value, top) for _, shown in points]
+        axes.plot([each.k for each, _ in points], heights, color=colour, lw=0.8)
     for configuration, shown in points:
         height = min(shown.value, top)
         shape = "^" if shown.value > top else marker
-        axes.plot(configuration.k, height, shape, ms=7, clip_on=False, **point_style(shown, colour))
+        style = point_style(shown, colour) | {"ms": 7 if values else 4}
+        axes.plot(configuration.k, height, shape, clip_on=False, **style)
+        if not values:
+            continue
         if shown.ci95:
             axes.plot([configuration.k] * 2, shown.ci95, color=colour, lw=2, solid_capstyle="butt")
-        trials = [getattr(row.response_ms, name) for row in rows if configuration.has(row)]
-        places = configuration.k + np.linspace(0.12, 0.26, len(trials))
-        axes.plot(places, trials, ".", ms=5, color=colour, alpha=0.55, mew=0)
+        trials: list[Any] = [
+            row.catch_up_ms if series is CATCH_UP else getattr(row.response_ms, name)
+            for row in rows
+            if configuration.has(row)
+        ]
+        if len(trials) > 1:
+            places = configuration.k + np.linspace(0.12, 0.26, len(trials))
+            axes.plot(places, trials, ".", ms=5, color=colour, alpha=0.55, mew=0)
         if has_room:
             axes.annotate(
                 text_of(shown, decimals),
@@ -138,7 +214,7 @@ def _draw_series(
                 # Hides lines behind the number.
                 bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
             )
-    return axes.get_xlim()[1], height, name, colour
+    return axes.get_xlim()[1], height, LINE_LABELS.get(name, name), colour
 
 
 def _characters_per_k(axes: Axes) -> int:
@@ -159,7 +235,7 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
         if configuration.status not in {"saturated", "invalid"}
     ]
     latencies = [
-        configuration.shown_ms
+        measured_ms(configuration)
         for configuration in bounded or configurations
         if configuration.shown_ms
     ]
@@ -167,7 +243,7 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     tops = [
         max(shown.ci95 or [shown.value])
         for latency in latencies
-        for name, _, _ in SERIES
+        for name in STATISTICS
         if (shown := latency.get(name)) and shown.value
     ]
     top = max(tops, default=1.0)
@@ -185,12 +261,11 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))
 
 
-def _draw_prediction(
-    axes: Axes, configurations: Sequence[Configuration], name: str, colour: str
-) -> None:
+def _draw_prediction(axes: Axes, configurations: Sequence[Configuration], series: Series) -> None:
+    name, colour = series.name, series.colour
     points = [
-        (configuration.k, getattr(configuration.theory_ms, name))
-        for configuration in configurations
+        (each.k, each.theory_catch_up_ms if series is CATCH_UP else getattr(each.theory_ms, name))
+        for each in configurations
     ]
     predicted = [(k, value) for k, value in points if value is not None]
     if any(value for _, value in predicted):

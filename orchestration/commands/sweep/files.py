@@ -11,13 +11,16 @@ from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
+from orchestration.engines.interface.replica_check import worst_check
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
-from orchestration.findings.configurations import PARITIES, response_times, valid_among
+from orchestration.findings.configurations import measured_ms, response_times, valid_among
 from orchestration.findings.validity import has_failed
 from orchestration.report import sections
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
+from orchestration.report.markup import plain
+from orchestration.report.parity import describe_problem
 from orchestration.report.settings import flattened
 from orchestration.runs.folder import to_json
 from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from orchestration.commands.sweep.results import Summary
-    from orchestration.engines.interface.replica_check import ReplicaParity
+    from orchestration.engines.interface.replica_check import Parity, ReplicaParity
     from orchestration.findings.configurations import Configuration
     from orchestration.report.junit import Fault
     from orchestration.runs.records import Run, TrialRow
@@ -65,21 +68,54 @@ def _file_name(configuration: Configuration, summary: Summary) -> str:
 
 
 def perf_summary(run: Run, summary: Summary) -> dict[str, Any]:
-    """Return the results in the original workload's format; a mean that is not valid is null."""
-    worst: dict[str, ReplicaParity] = {}  # by URL, over all trials
-    for replica in (replica for row in run.rows for replica in row.parity.replicas):
-        previous = worst.get(replica.url, replica)
-        worst[replica.url] = max(previous, replica, key=lambda check: PARITIES.index(check.status))
+    """Return the results in the original workload's format, with further fields."""
+    checks: dict[str, list[ReplicaParity]] = {}
+    for row in run.rows:
+        for replica in row.parity.replicas:
+            checks.setdefault(replica.url, []).append(replica)
     return {
         "leader_url": run.manifest.leader_url,
-        "results": [
-            {"quorum": configuration.k, "avg_latency_ms": configuration.response_ms.mean}
-            for configuration in summary.configurations
-        ],
-        "parity": [msgspec.to_builtins(replica) for replica in worst.values()],
+        "results": [_perf_result(run, configuration) for configuration in summary.configurations],
+        "skipped_quorums": [*run.manifest.skipped_quorums],
+        "parity": [_perf_parity(run, worst_check(of_follower)) for of_follower in checks.values()],
         "plot": CHART_FILE,
         "made_by": MADE_BY,
     }
+
+
+def _perf_result(run: Run, configuration: Configuration) -> dict[str, Any]:
+    figures = measured_ms(configuration)
+    if configuration.catch_up_ms:
+        figures["catch_up"] = configuration.catch_up_ms
+    result: dict[str, Any] = {
+        "quorum": configuration.k,
+        "avg_latency_ms": configuration.response_ms.mean,
+        "status": configuration.status,
+        "samples": configuration.headline_ok,
+        "measured_ms": {name: figure.value for name, figure in figures.items()},
+        "marks": {name: figure.mark for name, figure in figures.items() if figure.mark},
+    }
+    trial = next(row for row in reversed(run.rows) if configuration.has(row))
+    if trial.last_write:
+        result["keys_at_last_write"] = _differing_keys(trial.last_write.parity)
+        result["keys_after_waiting"] = _differing_keys(trial.parity)
+    return result
+
+
+def _differing_keys(parity: Parity) -> list[dict[str, Any]]:
+    return [
+        {"url": check.url, "count": check.differing_keys or 0, "keys": [*check.named_keys]}
+        for check in parity.replicas
+        if check.was_read
+    ]
+
+
+def _perf_parity(run: Run, check: ReplicaParity) -> dict[str, Any]:
+    fields: dict[str, Any] = msgspec.to_builtins(check)
+    if check.status != "match":
+        leader_noun = wording.engine_of(run.manifest).leader_noun
+        fields["description"] = plain(describe_problem(check, leader_noun))
+    return fields
 
 
 # --------------------------------------------------------------------------------------------------
@@ -209,6 +245,8 @@ def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
     stopped = summary.status == "interrupted"
     fault: Fault = "skipped" if stopped else "error"
     why = f"the run {'was stopped' if stopped else 'failed'} before this configuration was measured"
+    if summary.status == "complete" and run.manifest.skipped_quorums:
+        why = wording.why_skipped(run.manifest)
     for missing in planned:
         if missing not in measured:
             yield Case("cells", missing, 0.0, fault, UNMEASURED, why)

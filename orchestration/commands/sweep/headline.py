@@ -24,9 +24,16 @@ from orchestration.findings.configurations import (
 from orchestration.findings.figure import text_of
 from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code
-from orchestration.report.sections import shortened
 from orchestration.runs.records import WRITE
-from orchestration.text import count, decimals_for, exact, fixed, latency_decimals, plural
+from orchestration.text import (
+    count,
+    decimals_for,
+    exact,
+    fixed,
+    latency_decimals,
+    plural,
+    shortened,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -106,6 +113,8 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     latency = _latency(action, f"mean latency of {subject}", *results, baseline.k, was_run=was_run)
     if not was_run:
         latency += f", as derived from {count(len(trials), 'trial')} at k=0"
+    if run.manifest.settings.workload == "seed":  # its delays are not those of other sweeps
+        return latency, f"The load was {wording.load(trials[0])}, with {wording.delays(trials[0])}"
     if change := throughput_change(trials, [row for row in run.rows if baseline.has(row)]):
         return latency, _throughput(change, noun)
     delays = f", with {wording.delays(trials[0])}" if any(trials[0].delay_ms or ()) else ""

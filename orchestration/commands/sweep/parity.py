@@ -3,15 +3,14 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from orchestration.commands.sweep.derived import trials_run
-from orchestration.engines.interface.replica_check import ParityStatus, ReplicaParity
+from orchestration.engines.interface.replica_check import ParityStatus, ReplicaParity, worst_check
 from orchestration.findings import wording
-from orchestration.findings.configurations import PARITIES
 from orchestration.report import sections
 from orchestration.report.document import Column, Judgement, Table, Tone, words
 from orchestration.report.markup import literal
-from orchestration.report.parity import all_of, detail_of, problem_of
+from orchestration.report.parity import all_of, describe_problem, detail_of, grouped, predicate_of
 from orchestration.runs.records import Run, TrialRow
-from orchestration.text import count, plural, series
+from orchestration.text import count, plural
 
 
 def parity_line(run: Run) -> Judgement:
@@ -42,10 +41,7 @@ def parity_line(run: Run) -> Judgement:
 def parity_table(run: Run) -> Table:
     """Return a row for each follower, with the worst of its checks."""
     checks = _by_follower(trials_run(run))
-    worst = [
-        max(node_checks, key=lambda check: PARITIES.index(check.status))
-        for node_checks in checks.values()
-    ]
+    worst = [*map(worst_check, checks.values())]
     matches = [
         f"{sum(check.status == 'match' for check in node_checks)} of {len(node_checks)}"
         for node_checks in checks.values()
@@ -53,14 +49,17 @@ def parity_table(run: Run) -> Table:
     engine = wording.engine_of(run.manifest)
     columns = [
         words(engine.follower_noun, [literal(name) for name in checks], is_key=True),
-        words("result", [check.status for check in worst], tones=sections.STATUS_TONES),
+        words("result", [check.state for check in worst], tones=sections.STATUS_TONES),
         Column("matching trials", matches),
     ]
     details = ["" if check.status == "match" else detail_of(check) for check in worst]
     if any(details):
         columns.append(words("detail", details))
     method = "key by key" if _compares_keys(run) else "by log position only"
-    caption = f"After each trial, these were compared with the {engine.leader_noun} {method}."
+    caption = (
+        "After each trial, Quorumeter waited for these to catch up, and compared them with the "
+        f"{engine.leader_noun} {method}."
+    )
     return Table(heading="Parity", columns=columns, caption=caption, look="named")
 
 
@@ -90,9 +89,10 @@ def _describe_match(run: Run, trials: Sequence[TrialRow]) -> str:
             f"{who} reached the {engine.leader_noun}'s log position {when} (no data was "
             f"compared, because {why})"
         )
-    text = f"{who} matched the {engine.leader_noun} {when}"
-    key_count = trials[-1].parity.key_count
-    return text if key_count is None else f"{text} ({count(key_count, 'key')})"
+    extent = count(len(trials), "trial")
+    if (key_count := trials[-1].parity.key_count) is not None:
+        extent += f", {count(key_count, 'key')}"
+    return f"{who} {predicate_of('match', engine.leader_noun)} ({extent})"
 
 
 def _compared(trials: Sequence[TrialRow], noun: str) -> str:
@@ -111,14 +111,16 @@ def _problems(
 ) -> Iterator[str]:
     """Yield a clause for each group of followers that had this status for the same reason."""
     engine = wording.engine_of(run.manifest)
-    predicate = problem_of(status, engine)
-    groups: dict[tuple[int, str], list[str]] = {}
+    predicates = []
     for name, checks in _by_follower(trials).items():
-        if failed := [check for check in checks if check.status == status]:
-            groups.setdefault((len(failed), detail_of(failed[0])), []).append(literal(name))
-    for (times, detail), names in groups.items():
-        yield f"{series(names)} {predicate} {_after(times, len(trials), trial_noun)} ({detail})"
+        for state in dict.fromkeys(check.state for check in checks if check.status == status):
+            failed = [check for check in checks if check.state == state]
+            when = _after(len(failed), len(trials), trial_noun)
+            predicate = describe_problem(worst_check(failed), engine.leader_noun, when)
+            predicates.append((name, predicate))
+    yield from grouped(predicates)
     if unnamed := sum(row.parity.status == status and not row.parity.replicas for row in trials):
+        predicate = predicate_of(status, engine.leader_noun)
         yield f"a {engine.follower_noun} {predicate} {_after(unnamed, len(trials), trial_noun)}"
 
 

@@ -10,6 +10,7 @@ import msgspec
 from orchestration.analysis.pilot import Choice, decide
 from orchestration.config.limits import format_quorums
 from orchestration.config.scenario import BURN_IN, PlannedTrial, expected_measuring_s, plan
+from orchestration.errors import TooFewFollowersError
 from orchestration.findings.foreseen import link_waits
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.pilot import probes_of, rates_of, run_pilot, strain_of
@@ -31,10 +32,13 @@ def measure_quickly(measurement: Measurement) -> None:
         for trial, results in missing.items():
             row = measurement.run(trial)
             for result in results:
-                measurement.keep(row if result == trial else measurement.run(result))
+                try:
+                    measurement.keep(row if result == trial else measurement.run(result))
+                except TooFewFollowersError:
+                    measurement.skip(result)
             progress.trial_ended(trial, row)
             measurement.check_leader()
-    if derived := [k for k in scenario.quorums if k]:
+    if derived := [k for k in scenario.quorums if k and k not in measurement.skipped]:
         progress.say(f"Derived k={format_quorums(derived)} from the times of the acknowledgments.")
 
 

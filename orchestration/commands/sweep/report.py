@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from orchestration.commands.sweep import derived, requests, results, tables
+from orchestration.commands.sweep import derived, requests, results, stale_keys, tables
 from orchestration.commands.sweep.cautions import cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
 from orchestration.commands.sweep.files import files
@@ -54,7 +54,7 @@ def document(run: Run, summary: Summary) -> Document:
         is_empty=not configurations,
     )
     table = tables.latency_table(run, configurations)
-    totals = None
+    totals = stale_keys.counts_table(run, configurations)
     blocks: list[Block] = []
     if summary.guarantees:
         subject = "the cluster" if wording.hidden_quorum(manifest) else f"k={summary.main_k}"
@@ -76,7 +76,7 @@ def document(run: Run, summary: Summary) -> Document:
                 shows=f"Added latency of each {noun}",
                 draw=lambda: draw_requests(run, summary, configurations, main),
             )
-    judgements = [status(summary)]
+    judgements = [status(run, summary)]
     if summary.result:
         judgements.insert(
             0, Judgement("Thresholds", summary.result, sections.TONES[summary.result])
@@ -114,6 +114,7 @@ def document(run: Run, summary: Summary) -> Document:
                     for line in threshold_results.details(outcome).splitlines()
                 ],
             ),
+            stale_keys.keys_table(run, configurations),
             tables.intervals_table(configurations),
             limits(run),
             sections.acknowledgment(run),
@@ -135,6 +136,10 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
     if main and (disk := valid_among(main.disk_added_ms).get("mean")):
         added = disk.text(page_decimals(summary.configurations), sign=True, margin=True)
         yield Result(f"Added by {main.ack}", f"{added} ms at k={main.k}")
+    if main and main.catch_up_ms:
+        time_ms = main.catch_up_ms.text(page_decimals(summary.configurations))
+        meaning = "from acknowledgment until all followers have a write"
+        yield Result("Catch-up", f"{time_ms} ms at k={main.k}, {meaning}")
     yield from _measured_time(run, summary)
     for outcome in summary.thresholds:
         word = "FAILED" if outcome.status == "breached" else outcome.status
@@ -186,6 +191,11 @@ def method(run: Run) -> Terms:
     }
     if users := sorted(row.tasks.users for row in run.rows if row.tasks):
         terms["Latency"] = SCHEDULED_TASKS.format(users=span(map(exact, (users[0], users[-1]))))
+    if any(row.catch_up_ms is not None for row in run.rows):
+        terms["Catch-up time"] = (
+            "This is the mean time from a write's acknowledgment until the last follower has "
+            "acknowledged it too. Until then, a read from a follower can return the old value."
+        )
     if not run.manifest.custom:
         terms["Predicted latency"] = (
             "This is the wait for the k-th acknowledgment if only the links take time. The "

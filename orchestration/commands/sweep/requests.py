@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, merge_histograms
-from orchestration.findings.configurations import configurations_of, latency_effect
+from orchestration.findings.configurations import configurations_of, latency_effect, measured_ms
 from orchestration.findings.figure import TOO_LOW, text_of
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
@@ -142,7 +142,7 @@ def percentiles(
             Column(
                 name,
                 [
-                    text_of(result.shown_ms.get(name), places, margin=True)
+                    text_of(measured_ms(result).get(name), places, margin=True)
                     for result, places in results
                 ],
             )

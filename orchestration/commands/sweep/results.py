@@ -63,7 +63,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
         seed: the random seed.
         ack: the acknowledgment level. It is ``memory and fsync`` if both were measured, and
             ``mixed`` if the nodes differ.
-        verdict: ``violated`` if replicas differ, and ``unknown`` without a valid result.
+        verdict: ``violated`` if replicas differ, and ``unknown`` without a valid result or if a
+            follower was behind or unreachable.
         doubt: why the sweep is inconclusive: even valid latencies do not show what ``main_k``
             costs. Otherwise None.
         result: the result of all thresholds: ``failed`` if one was breached, otherwise ``unknown``,
@@ -125,6 +126,8 @@ def summarise(run: Run) -> Summary:
     verdict = (
         "violated" if run.has_mismatch else _verdict(configurations, has_thresholds=bool(outcomes))
     )
+    if verdict == "valid" and run.lacks_followers:
+        verdict = "unknown"
     if verdict == "violated":
         title, second = "The replicas have different data, so this run gives no guarantee", title
     failures = many_failures(run, configurations)
@@ -280,4 +283,8 @@ def describe_exit_reason(summary: Summary) -> str:
         f"{reason.describe(summary.engine)}."
         for reason, named in reasons
     ]
+    if unchecked := [each.key for each in summary.configurations if each.parity == "error"]:
+        sentences.append(f"The replica check did not pass at {listed(unchecked, among=keys)}.")
+    if summary.status == "complete" and summary.missing:
+        sentences.append(summary.missing)
     return " ".join(sentences) or summary.headline

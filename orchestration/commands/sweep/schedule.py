@@ -19,8 +19,9 @@ from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep.quick import measure_quickly
 from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
+from orchestration.errors import TooFewFollowersError
 from orchestration.findings.keeping_up import was_cpu_withheld
-from orchestration.runner.burn_in import check_workload_runs
+from orchestration.runner.burn_in import check_workload_runs, run_burn_in
 from orchestration.runner.pilot import run_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.reasons import Code
@@ -61,10 +62,7 @@ def in_plan_order(measurement: Measurement) -> None:
     with measurement.progress.running(len(trials), expected_s, done=len(measurement.done)):
         for trial in warming:
             if scenario.cluster_of(trial) in in_use:
-                row = measurement.run(trial)
-                measurement.set_aside(trial, row)
-                measurement.check_leader()
-                check_workload_runs(scenario, row)
+                check_workload_runs(scenario, run_burn_in(measurement, trial))
         for _, block in groupby(missing, key=lambda trial: trial.block):
             _measure_block(measurement, block, most_repeats)
 
@@ -82,7 +80,11 @@ def _measure_block(
         trial = waiting.popleft()
         repeats = measurement.repeats
         may_repeat = repeats[trial] < MOST_REPEATS and repeats.total() < most_repeats
-        row = measurement.run(replace(trial, attempt=repeats[trial] + 1))
+        try:
+            row = measurement.run(replace(trial, attempt=repeats[trial] + 1))
+        except TooFewFollowersError:
+            measurement.skip(trial)
+            continue
         if may_repeat and is_distorted(row):
             measurement.set_aside(trial, row)
             waiting.append(trial)

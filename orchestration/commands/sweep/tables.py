@@ -7,13 +7,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import links_per_follower, nearest_first
-from orchestration.analysis.stats import STATISTICS
+from orchestration.analysis.stats import SAMPLES_BEYOND, STATISTICS
 from orchestration.commands.sweep.cautions import METHOD_NOTES
 from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
-from orchestration.findings.configurations import valid_among
+from orchestration.findings.configurations import measured_ms, valid_among
 from orchestration.findings.figure import text_of
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 
 def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     """Return latency and requests at each k, and the throughput if the cluster determined it."""
-    decimals, columns = page_decimals(configurations), _key_columns(configurations)
+    decimals, columns = page_decimals(configurations), key_columns(configurations)
     for name, rank in {"mean": 0, "p50": 1, "p95": 3, "p99": 2, "max": 2}.items():
-        values = [configuration.shown_ms.get(name) for configuration in configurations]
+        values = [measured_ms(configuration).get(name) for configuration in configurations]
         if name == "mean" or any(values):
             texts = [text_of(value, decimals) for value in values]
             columns.append(Column(name if rank else "mean (ms)", texts, rank=rank))
@@ -39,6 +39,10 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         texts = [text_of(cost, decimals, sign=True, margin=True) for cost in costs]
         short = [text_of(cost, decimals, sign=True) for cost in costs]
         columns.append(Column("added (ms)", texts, short=short, short_heading="added", spares_at=3))
+    if any(catch_ups := [configuration.catch_up_ms for configuration in configurations]):
+        texts = [text_of(catch_up, decimals) for catch_up in catch_ups]
+        columns.append(Column("catch-up (ms)", texts, rank=1))
+        columns = [*map(_with_unit_below, columns)]
     nouns = plural(wording.request_noun(run.manifest))
     columns += _count_columns(run, configurations, nouns)
     if any(
@@ -55,9 +59,16 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         f"Each write waits for k {followers}. The added latency is the mean minus that of the "
         f"smallest k. {sections.MARGIN}"
     )
+    if any(configuration.rough_ms for configuration in configurations):
+        caption += f" A percentile with fewer than {SAMPLES_BEYOND} {nouns} beyond it is rough."
     if wording.hidden_quorum(run.manifest):
         columns[0], caption = Column("k", ["unknown"] * len(configurations), is_key=True), ""
     return Table(columns=columns, caption=caption, look="main")
+
+
+def _with_unit_below(column: Column) -> Column:
+    """Headings on two lines let all columns fit a terminal of 80 characters."""
+    return replace(column, heading=column.heading.replace(" (ms)", "\n(ms)"))
 
 
 def _count_columns(run: Run, configurations: Sequence[Configuration], nouns: str) -> list[Column]:
@@ -129,7 +140,7 @@ def zone_waited_for(trial: TrialRow) -> str:
     return series(filter(None, dict.fromkeys(equally_far)), "or")
 
 
-def _key_columns(configurations: Sequence[Configuration]) -> list[Column]:
+def key_columns(configurations: Sequence[Configuration]) -> list[Column]:
     settings = [
         words("ack", [configuration.ack for configuration in configurations]),
         Column("offered/s", [exact(configuration.rate or 0) for configuration in configurations]),
@@ -151,6 +162,7 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
     latencies = {
         "predicted mean (ms)": [configuration.theory_ms.mean for configuration in configurations],
         "overhead (ms)": [configuration.residual_ms.mean for configuration in configurations],
+        "predicted catch-up (ms)": [each.theory_catch_up_ms for each in configurations],
         "uncorrected p99 (ms)": [
             configuration.uncorrected_ms.p99 for configuration in configurations
         ],
@@ -158,7 +170,7 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
     if run.manifest.custom and any(row.users for row in run.rows):
         latencies = {}  # in a closed loop, every latency is uncorrected
     columns = [
-        *_key_columns(configurations),
+        *key_columns(configurations),
         *_source_columns(run, [configuration.k for configuration in configurations]),
         words(
             "status",

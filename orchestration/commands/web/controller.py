@@ -90,7 +90,9 @@ class Controller:
                 self._view = self._poll()
             except ClusterError:  # such as after `quorumeter down`
                 cards = [Card(card.name, NodeState.UNREACHABLE) for card in self._view.cards]
-                self._view = replace(self._view, cards=cards, leader_url="", load_url="", waits=[])
+                self._view = replace(
+                    self._view, cards=cards, leader_url="", load_url="", waits=[], catch_up_ms={}
+                )
             finally:
                 self._lock.release()
         return self._view
@@ -187,7 +189,7 @@ class Controller:
         return None
 
     def compare(self, check: Callable[[], Parity]) -> Judgement:
-        """Run a replica check if all nodes are up, and return its line. The load must be off."""
+        """Run a replica check if the leader is up, and return its line. The load must be off."""
         view = self.poll()
         if obstacle := parity.why_unchecked(view, self._engine):
             return obstacle

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from orchestration.analysis.stats import NS_PER_MS, SAMPLES_NEEDED
+from orchestration.analysis.stats import NS_PER_MS, samples_for
 from orchestration.analysis.wait import MS_PER_S, choose_wait
 from orchestration.commands.web import wording
 from orchestration.commands.web.losses import Ledger, Loss
@@ -89,8 +89,8 @@ class Row:
         total = self.acknowledged.total
         p50, p99, longest = _percentiles_ms(self.acknowledged, (50, 99, 100))
         self.latencies_ms = (
-            p50 if total >= SAMPLES_NEEDED["p50"] else None,
-            p99 if total >= SAMPLES_NEEDED["p99"] else None,
+            p50 if total >= samples_for("p50", beyond=1) else None,
+            p99 if total >= samples_for("p99", beyond=1) else None,
             longest,
         )
 
@@ -341,6 +341,10 @@ class PageModel:
             ],
             "cards": [self._card_state(card) for card in view.cards],
             "waits": self._waits(),
+            "catch_up": [
+                {"ms": time_ms, "text": ABSENT if time_ms is None else ms(time_ms)}
+                for time_ms in view.catch_up_ms.values()
+            ],
             "range": [from_s, max(at_s, SHOWN_S / 4)],
             "seconds": [*self._seconds],
             "marks": self._marks_since(from_s),

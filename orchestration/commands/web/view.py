@@ -35,6 +35,7 @@ class View:
         load_url: the address of the leader at which the load has that k.
         delays: in the syntax of ``--delay``; empty if no delays are injected.
         waits: for each k from 0, the median wait in ms, and the zone that it usually waits for.
+        catch_up_ms: the mean catch-up time by k; None unless all followers keep up.
         choices: the values that a click may set, by action.
         epoch: the leader's epoch; 0 if the engine does not report one.
         committed: the leader's committed log position; 0 if positions do not count writes.
@@ -49,6 +50,7 @@ class View:
     delay_model: str = "independent"
     longest_delay_ms: float | None = None
     waits: list[tuple[float | None, str]] = field(default_factory=list)
+    catch_up_ms: dict[int, float | None] = field(default_factory=dict)
     choices: dict[str, list[str]] = field(default_factory=dict)
     epoch: int = 0
     committed: int = 0

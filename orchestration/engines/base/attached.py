@@ -23,8 +23,9 @@ from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.replica_check import (
     SETTLE_TIMEOUT_S,
     Parity,
-    ReplicaParity,
+    as_behind,
     compare_positions,
+    count_late,
     nothing_compared,
 )
 from orchestration.engines.interface.revealed import Revealed
@@ -39,7 +40,13 @@ from orchestration.engines.interface.status import (
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
-from orchestration.errors import CleanupError, ClusterError, UsageError, bad_value
+from orchestration.errors import (
+    CleanupError,
+    ClusterError,
+    TooFewFollowersError,
+    UsageError,
+    bad_value,
+)
 from orchestration.text import count, plural, series
 
 
@@ -346,7 +353,7 @@ class AttachedCluster(RestoredCluster):
             raise bad_value("k", k, f"{quorum.k}, because k cannot be changed on this cluster")
         if not quorum.is_fixed and k > quorum.followers:
             noun = self.engine.follower_noun
-            raise ClusterError(
+            raise TooFewFollowersError(
                 f"Cannot set k={k}, because writes would block: {self.leader_url} now has "
                 f"only {count(quorum.followers, f'connected {noun}')} counting toward k. "
                 f"Reconnect the other {plural(noun)}, then resume the run."
@@ -384,11 +391,10 @@ class AttachedCluster(RestoredCluster):
             # Other clients keep writing, so followers only have to reach the current position.
             wanted = self._positions().leader
             parity = self._of_distinct_followers(super().compare(say))
-            positions = [follower.position for follower in self._positions().followers]
+            is_late = count_late(self._positions(), wanted) > 0
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
-        is_late = any(position is None or position < wanted for position in positions)
-        return Parity.of(map(_as_late, parity.replicas), parity.key_count) if is_late else parity
+        return Parity.of(map(as_behind, parity.replicas), parity.key_count) if is_late else parity
 
     def distinct_followers(self, urls: Iterable[str]) -> list[str]:
         """Leave out leaders, further addresses of one server, and servers that are unknown."""
@@ -417,12 +423,3 @@ class AttachedCluster(RestoredCluster):
 
     def _positions(self) -> Positions:
         return positions_of(self) or Positions(0, ())
-
-
-def _as_late(replica: ReplicaParity) -> ReplicaParity:
-    """Turn a mismatch into an error: a lagging follower may still receive the missing writes."""
-    if replica.status != "mismatch":
-        return replica
-    return ReplicaParity(
-        replica.url, "error", detail=f"{replica.detail}, possibly because a follower is lagging"
-    )

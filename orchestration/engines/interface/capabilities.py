@@ -18,6 +18,7 @@ from orchestration.engines.interface.status import (
     Positions,
     Promotion,
     Quorum,
+    Snapshot,
     Written,
 )
 from orchestration.errors import RefusedError
@@ -294,6 +295,12 @@ class ReportsWaits(Protocol):
 class RanksFollowers(Protocol):
     def acknowledgments(self) -> Acknowledgments:
         """Return how long writes waited, and in which order the followers acknowledged them."""
+
+
+@runtime_checkable
+class ReadsAllNodes(Protocol):
+    def read_all_nodes(self) -> Snapshot:
+        """Return the data of all nodes now, without waiting for the followers to catch up."""
 
 
 def positions_of(cluster: object) -> Positions | None:

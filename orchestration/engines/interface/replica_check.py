@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Literal, Protocol, Self, get_args
 
 import msgspec
+from msgspec.structs import replace
 
 from orchestration.engines.interface.capabilities import positions_of
 from orchestration.engines.interface.polling import POLL_S
@@ -27,10 +28,14 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         url: the follower's URL, or its name if only positions were compared.
-        status: ``error`` if the two could not be compared; ``detail`` has the reason.
+        status: ``mismatch`` if it differs although it has caught up, and ``error`` if it did not
+            catch up or could not be compared.
         mismatch_keys, extra_keys: keys that the follower lacks or has with another version or
             value, and keys that only the follower has. Both lists are sorted, and have at most 20.
         detail: a clause that explains the status, or empty.
+        cause: why the status is ``error``, if that is due to this follower.
+        differing_keys: how many keys are missing, different or extra. It is absent for a match, if
+            no keys were read, and in runs up to version 0.7.0.
     """
 
     url: str
@@ -38,6 +43,32 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
     mismatch_keys: tuple[str, ...] | None = None
     extra_keys: tuple[str, ...] | None = None
     detail: str = ""
+    cause: Literal["behind", "unreachable"] | None = None
+    differing_keys: int | None = None
+
+    @property
+    def state(self) -> str:
+        """The status, or the cause in place of ``error``."""
+        return self.cause or self.status
+
+    @property
+    def was_read(self) -> bool:
+        return self.status == "match" or self.differing_keys is not None
+
+    @property
+    def named_keys(self) -> tuple[str, ...]:
+        return (*(self.mismatch_keys or ()), *(self.extra_keys or ()))
+
+
+def worst_check(checks: Iterable[ReplicaParity]) -> ReplicaParity:
+    """Return the check with the worst status, and of those the one with the most differing keys."""
+    statuses = get_args(ParityStatus)
+    return max(checks, key=lambda check: (statuses.index(check.status), check.differing_keys or 0))
+
+
+def as_behind(check: ReplicaParity) -> ReplicaParity:
+    """Turn a mismatch into an error: a follower that is behind may still receive the writes."""
+    return replace(check, status="error", cause="behind") if check.status == "mismatch" else check
 
 
 class Parity(msgspec.Struct, frozen=True):
@@ -58,6 +89,11 @@ class Parity(msgspec.Struct, frozen=True):
         statuses = [replica.status for replica in comparisons]
         worst: ParityStatus = max(statuses, key=get_args(ParityStatus).index, default="none")
         return cls(worst, comparisons, key_count)
+
+    @property
+    def absent(self) -> list[ReplicaParity]:
+        """The followers that were behind or unreachable."""
+        return [replica for replica in self.replicas if replica.cause]
 
 
 # How long to wait for followers that no longer catch up; the longest link delay is added.
@@ -131,6 +167,22 @@ def behind(positions: Positions | None, goal: int | None = None) -> dict[str, in
     }
 
 
+def count_late(positions: Positions | None, goal: int) -> int:
+    """How many followers have not reached ``goal``, or are not connected."""
+    followers = positions.followers if positions else ()
+    return sum(follower.position is None or follower.position < goal for follower in followers)
+
+
+def wait_for_position(cluster: Replicas) -> None:
+    """Wait until the connected followers have what the leader has now, or make no progress."""
+    if now := positions_of(cluster):
+        wait_until_settled(
+            lambda: behind(positions_of(cluster), now.leader),
+            lambda _: None,
+            longest_delay_ms=_longest_delay_ms(cluster),
+        )
+
+
 def compare_followers(
     follower_urls: Mapping[str, str],
     compare_one: Callable[[str, str], ReplicaParity],
@@ -142,7 +194,7 @@ def compare_followers(
         try:
             return compare_one(known_url, url)
         except ClusterError as problem:
-            return ReplicaParity(url, "error", detail=str(problem))
+            return ReplicaParity(url, "error", detail=str(problem), cause="unreachable")
 
     return Parity.of(map(result, follower_urls, follower_urls.values()), key_count)
 
@@ -161,15 +213,14 @@ def compare(
     extra = sorted(follower.keys() - leader.keys())
     if not mismatch and not extra:
         return ReplicaParity(url=url, status="match")
+    counts = {"missing or different key": len(mismatch), "extra key": len(extra)}
     return ReplicaParity(
         url=url,
         status="mismatch",
         mismatch_keys=tuple(mismatch[:MAX_NAMED_KEYS]),
         extra_keys=tuple(extra[:MAX_NAMED_KEYS]),
-        detail=(
-            f"{count(len(mismatch), 'missing or different key')} and "
-            f"{count(len(extra), 'extra key')}"
-        ),
+        detail=" and ".join(count(keys, noun) for noun, keys in counts.items() if keys),
+        differing_keys=len(mismatch) + len(extra),
     )
 
 
@@ -192,8 +243,8 @@ def compare_contents(
 
     def compare_once() -> Parity | None:
         """Return None if a change of the leader's data may explain a mismatch."""
-        first = positions_of(cluster) if tag else None
-        goal = None if first is None else first.leader
+        first = positions_of(cluster)
+        goal = first.leader if first and tag else None
         wait_until_settled(
             lambda: behind(positions_of(cluster), goal),
             say,
@@ -201,12 +252,16 @@ def compare_contents(
             clock=clock,
             sleep=sleep,
         )
+        late = count_late(positions_of(cluster), first.leader) if first else 0
         leader = contents(cluster.leader_url)
         parity = compare_followers(
             cluster.follower_urls, lambda _, url: compare(url, leader, contents(url)), len(leader)
         )
         if parity.status == "mismatch" and contents(cluster.leader_url) != leader:
             return None
+        # Not every engine's positions say which URL they belong to, so the followers are counted.
+        if sum(replica.status != "match" for replica in parity.replicas) <= late:
+            return Parity.of(map(as_behind, parity.replicas), parity.key_count)
         return parity
 
     # An overloaded leader keeps applying writes that their clients have abandoned.
@@ -249,8 +304,12 @@ def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: s
 
 def _by_position(follower: FollowerPosition, leader: int, hint: str) -> ReplicaParity:
     if follower.position is None:
-        return ReplicaParity(follower.name, "error", detail="it is not connected to the leader")
+        return ReplicaParity(
+            follower.name, "error", detail="it is not connected to the leader", cause="unreachable"
+        )
     if follower.position < leader:
-        return ReplicaParity(follower.name, "error", detail="it did not catch up with the leader")
+        return ReplicaParity(
+            follower.name, "error", detail="it did not catch up with the leader", cause="behind"
+        )
     detail = "only log positions were compared" + (f"; {hint}" if hint else "")
     return ReplicaParity(follower.name, "match", detail=detail)

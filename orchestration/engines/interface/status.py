@@ -207,6 +207,19 @@ class Written(NamedTuple):
         return self.writes - earlier.writes if self.start == earlier.start else None
 
 
+class Snapshot(NamedTuple):
+    """The keys and values of the nodes that could be read, at about the same time.
+
+    Attributes:
+        followers: by URL.
+        read_at_ns: `time.perf_counter_ns` when the last of them had responded.
+    """
+
+    leader: dict[str, str]
+    followers: dict[str, dict[str, str]]
+    read_at_ns: int
+
+
 class FollowerPosition(NamedTuple):
     """A follower's log position; None if the follower is not connected to its leader."""
 

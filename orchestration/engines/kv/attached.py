@@ -24,8 +24,9 @@ from orchestration.engines.kv.client import (
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.kv.original import ANY_DELAYS, PLAIN_KEY, QUORUM, NodeDelays, Original
 from orchestration.engines.kv.record import QUESTION_KEY, RECORD_KEY, RecordKey
-from orchestration.errors import ClusterError, UsageError
+from orchestration.errors import ClusterError, TooFewFollowersError, UsageError
 from orchestration.system import network
+from orchestration.text import count
 
 READY_TIMEOUT_S = 10.0
 
@@ -93,6 +94,10 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
             if of_run.status == "match" and of_run.key_count:
                 return of_run
         return parity
+
+    @property
+    def _own_keys(self) -> tuple[str, ...]:
+        return (RECORD_KEY,) if self.record else ()
 
     def status(self) -> ClusterStatus:
         if not self._urls:
@@ -164,17 +169,23 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
             super().set_quorum(k)
 
     def _wait_for_followers(self, k: int) -> None:
+        """A partitioned follower counts as connected for some seconds, so its position decides."""
+        goal, longest_delay_ms = 0, 0.0
+        with suppress(ClusterError):  # if there is no answer, `changing` reports that
+            goal = self._control.positions(self._leader_url).stable_seq
+            longest_delay_ms = self._control.delays(self._leader_url).range_over(self._urls)[1]
+
         def is_satisfiable() -> bool:
-            # If there is no answer, `changing` reports that.
             with suppress(ClusterError):
                 links = self._control.positions(self._leader_url).links
-                return sum(link.is_connected and not link.is_learner for link in links) >= k
+                voters = [link for link in links if link.is_connected and not link.is_learner]
+                return sum(link.contiguous >= goal for link in voters) >= k
             return True
 
-        if not holds_within(READY_TIMEOUT_S, is_satisfiable):
-            raise ClusterError(
+        if not holds_within(READY_TIMEOUT_S + longest_delay_ms / 1_000, is_satisfiable):
+            raise TooFewFollowersError(
                 f"Cannot set k={k}, because writes would block: too few followers of "
-                f"{self._leader_url} are connected and count toward k. Reconnect the others, then "
+                f"{self._leader_url} are connected and up to date. Reconnect the others, then "
                 "resume the run."
             )
 
@@ -234,7 +245,10 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
     def make_place(self) -> None: ...
 
     def remove_place(self) -> None:
-        self._control.delete_all(self._leader_url, [*self._test_keys(), QUESTION_KEY, RECORD_KEY])
+        keys = self._test_keys()
+        self._control.delete_all(self._leader_url, [*keys, QUESTION_KEY, RECORD_KEY])
+        if keys and self.context.keeps_key_names:  # the user would look for these
+            self.context.say(f"Removed the workload's {count(len(keys), 'key')} from the cluster.")
 
     def remove_own_data(self) -> None:
         if self.key_prefix:
@@ -367,11 +381,15 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
             self._checked(link.url)
         if not self._reached_urls:
             return {link.url: link.url for link in links}
-        by_id = {}
+        by_id, problems = {}, []
         for url, health in self._control.healths(self._reached_urls).items():
-            if isinstance(health, ClusterError):
-                raise health
-            by_id[health.node_id] = url
+            if not isinstance(health, ClusterError):
+                by_id[health.node_id] = url
+            elif url not in {link.url for link in links}:
+                problems.append(health)
+        # Unless the leader has lost as many followers, one of these URLs is wrong.
+        if len(problems) > sum(not link.is_connected for link in links):
+            raise problems[0]
         return {link.url: by_id.get(link.node_id or "", link.url) for link in links}
 
     def _find_nodes(self) -> tuple[Node, ...]:

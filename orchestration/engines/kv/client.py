@@ -366,8 +366,8 @@ class NodeClient:
         """The node's metrics in the text format of Prometheus."""
         return self._answer("GET", url, "/metrics").text
 
-    def dump(self, url: str) -> dict[str, str]:
-        return self._call("GET", url, "/dump", timeout_s=DUMP_TIMEOUT_S)
+    def dump(self, url: str, *, timeout_s: float = DUMP_TIMEOUT_S) -> dict[str, str]:
+        return self._call("GET", url, "/dump", timeout_s=timeout_s)
 
     @_of_a_node
     def digest(self, url: str, bucket: int | None = None) -> Digest:

@@ -1,6 +1,7 @@
 """What all clusters of the built-in store share, wherever their nodes run."""
 
 import re
+import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -22,17 +23,20 @@ from orchestration.engines.interface.status import (
     Positions,
     Promotion,
     Quorum,
+    Snapshot,
     Written,
 )
 from orchestration.engines.kv import FORCED, KV
 from orchestration.engines.kv.client import (
+    CONTROL_TIMEOUT_S,
     LOOK_TIMEOUT_S,
     PROMOTE_TIMEOUT_S,
     Delays,
     NodeClient,
+    ask_at_once,
     newest_leader,
 )
-from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.kv.digests import check_parity, without
 from orchestration.engines.kv.links import LinkSettings
 from orchestration.engines.kv.monitor import Monitor
 from orchestration.engines.kv.refusals import Risk, UnsafePromotionError
@@ -153,8 +157,34 @@ class KvCluster(BaseCluster):
             self.leader_url,
             self.follower_urls,
             longest_delay_ms=longest_delay_ms,
+            own_keys=self._own_keys,
             say=say,
         )
+
+    @property
+    def _own_keys(self) -> tuple[str, ...]:
+        """The keys that the tool itself keeps in the store, which no comparison counts."""
+        return ()
+
+    def read_all_nodes(self) -> Snapshot:
+        urls, read_at_ns = self.follower_urls, []
+
+        def note_read(dump: Mapping[str, str]) -> dict[str, str]:
+            read_at_ns.append(time.perf_counter_ns())
+            return without(self._own_keys, dump)
+
+        dumps = ask_at_once(
+            [*urls.values(), self.leader_url],
+            lambda url: note_read(self._control.dump(url, timeout_s=CONTROL_TIMEOUT_S)),
+        )
+        leader = dumps.pop(self.leader_url)
+        if isinstance(leader, ClusterError):
+            raise leader
+        followers = {url: dump for url, dump in dumps.items() if isinstance(dump, dict)}
+        if not followers:  # in containers, they may be reachable only from the leader
+            relayed = self._control.relayed_dumps(self.leader_url)
+            followers = {urls.get(url, url): note_read(dump) for url, dump in relayed.items()}
+        return Snapshot(leader, followers, max(read_at_ns))
 
     if TYPE_CHECKING:  # the other base class of each subclass defines it
 

@@ -1,24 +1,27 @@
-"""Compares the replicas of the built-in store, at a position that all of them have reached.
+"""Compares the replicas of the built-in store, once the followers have had time to catch up.
 
 Equal replicas send only digests: a hash for each bucket of keys. If a hash differs, the replica
-sends the versions of the keys in that bucket, and its values only if the versions are equal.
+sends its data, and the versions of the keys in that bucket only if all values are equal.
 """
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache, partial
 from itertools import zip_longest
 from typing import TypeVar
 
+from msgspec.structs import replace
+
 from orchestration.engines.interface.replica_check import (
     Parity,
     ReplicaParity,
+    as_behind,
     compare,
     compare_followers,
     nothing_compared,
     wait_until_settled,
 )
-from orchestration.engines.kv.client import Digest, NodeClient, Positions
+from orchestration.engines.kv.client import Digest, Link, NodeClient, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
 
@@ -31,6 +34,10 @@ class Replicas:
     The data of an unreachable follower is requested through the leader, because followers in
     containers may be reachable only from there. All calls raise `ClusterError` if they get no
     response. Writes must have stopped.
+
+    Args:
+        disconnected: the followers that the leader cannot reach either, by its URLs for them.
+        own_keys: keys of the tool itself, which the contents leave out.
     """
 
     def __init__(
@@ -39,10 +46,12 @@ class Replicas:
         leader_url: str,
         *,
         unreachable: Mapping[str, ClusterError] | None = None,
+        disconnected: Collection[str] = (),
+        own_keys: Collection[str] = (),
     ) -> None:
-        self._control = control
+        self._control, self._disconnected, self._own_keys = control, disconnected, own_keys
         self.leader_digest = cache(partial(control.digest, leader_url))
-        self.leader_contents = cache(partial(control.dump, leader_url))
+        self.leader_contents = cache(lambda: without(own_keys, control.dump(leader_url)))
         self._relayed_digests = cache(partial(control.relayed_digests, leader_url))
         self._relayed_contents = cache(partial(control.relayed_dumps, leader_url))
         # Cached, since each request to an unreachable node costs a timeout.
@@ -58,7 +67,8 @@ class Replicas:
         )
 
     def contents(self, known_url: str, url: str) -> Mapping[str, str]:
-        return self._ask(known_url, url, lambda: self._control.dump(url), self._relayed_contents)
+        dump = self._ask(known_url, url, lambda: self._control.dump(url), self._relayed_contents)
+        return without(self._own_keys, dump)
 
     def _ask(
         self,
@@ -72,10 +82,14 @@ class Replicas:
                 return directly()
             except ClusterError as problem:
                 self._unreachable[url] = problem
-        answers = relayed()
+        answers = {} if known_url in self._disconnected else relayed()
         if known_url not in answers:
             raise self._unreachable[url]
         return answers[known_url]
+
+
+def without(keys: Collection[str], contents: Mapping[str, str]) -> dict[str, str]:
+    return {key: value for key, value in contents.items() if key not in keys}
 
 
 def lagging(positions: Positions) -> dict[str, str]:
@@ -102,6 +116,7 @@ def check_parity(
     *,
     longest_delay_ms: float = 0.0,
     unreachable: Mapping[str, ClusterError] | None = None,
+    own_keys: Collection[str] = (),
     say: Callable[[str], None] = lambda _: None,
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
@@ -109,10 +124,10 @@ def check_parity(
     """Wait until the connected followers have caught up, then compare contents.
 
     Writes must have stopped. A follower that is unreachable or does not catch up has the status
-    ``error``. If the leader is unreachable, all followers have that status.
+    ``error``, the latter with its keys. If the leader is unreachable, all followers have it.
 
     For ``follower_urls`` see `Cluster`. Followers that are known to be ``unreachable`` are queried
-    only through the leader. For the other arguments see `wait_until_settled`.
+    only through the leader. For the other arguments see `Replicas` and `wait_until_settled`.
     """
 
     def waiting_for() -> dict[str, int]:
@@ -138,26 +153,52 @@ def check_parity(
                 f"the leader has {count(uncommitted, 'uncommitted entry')}, so its data is not "
                 "final. Stop all writes, restore any missing followers, and compare again",
             )
-        if unreachable:
+        disconnected = {link.url for link in positions.links if not link.is_connected}
+        connected = [url for known, url in follower_urls.items() if known not in disconnected]
+        if relayed := [url for url in unreachable or () if url in connected]:
             say(
-                f"Cannot reach {', '.join(unreachable)} from this machine. Requesting the data "
+                f"Cannot reach {', '.join(relayed)} from this machine. Requesting the data "
                 "through the leader."
             )
-        replicas = Replicas(control, leader_url, unreachable=unreachable)
+        replicas = Replicas(
+            control,
+            leader_url,
+            unreachable=unreachable,
+            disconnected=disconnected,
+            own_keys=own_keys,
+        )
         has_digests = _has_digests(replicas)
     except ClusterError as problem:
         return nothing_compared(follower_urls, problem)
-    reasons = lagging(positions)
+    late = {link.url: link for link in positions.links if link.url in lagging(positions)}
 
     def compare_one(known_url: str, url: str) -> ReplicaParity:
-        if known_url in reasons:
-            raise ClusterError(reasons[known_url])
         if has_digests:
-            return _compare_digests(replicas, known_url, url)
-        return compare(url, replicas.leader_contents(), replicas.contents(known_url, url))
+            check = _compare_digests(replicas, known_url, url, is_late=known_url in late)
+        else:
+            check = _compare_values(replicas, known_url, url)
+        return _of_late_follower(check, late[known_url], positions) if known_url in late else check
 
-    key_count = replicas.leader_digest().keys if has_digests else len(replicas.leader_contents())
+    if has_digests:
+        keys = replicas.leader_digest().keys
+        key_count = keys - len(own_keys) if keys else keys
+    else:
+        key_count = len(replicas.leader_contents())
     return compare_followers(follower_urls, compare_one, key_count)
+
+
+def _of_late_follower(check: ReplicaParity, link: Link, positions: Positions) -> ReplicaParity:
+    """Equal data is no match either, while a follower lacks entries or cannot receive any."""
+    if check.status != "match":
+        return as_behind(check)
+    is_behind = link.is_connected or link.contiguous < positions.last_seq
+    return replace(
+        check,
+        status="error",
+        cause="behind" if is_behind else "unreachable",
+        detail=f"no key differs, but it {lagging(positions)[link.url]}",
+        differing_keys=0,
+    )
 
 
 def _has_digests(replicas: Replicas) -> bool:
@@ -174,42 +215,41 @@ def _has_digests(replicas: Replicas) -> bool:
     return True
 
 
-def _compare_digests(replicas: Replicas, known_url: str, url: str) -> ReplicaParity:
+def _compare_digests(
+    replicas: Replicas, known_url: str, url: str, *, is_late: bool
+) -> ReplicaParity:
     leader = replicas.leader_digest()
     follower = replicas.digest(known_url, url)
     pairs = enumerate(zip_longest(leader.buckets, follower.buckets))
     differing = [bucket for bucket, (expected, actual) in pairs if expected != actual]
     if not differing:
         return ReplicaParity(url=url, status="match")
-    if leader.max_seq != follower.max_seq:
-        raise ClusterError(
-            f"is at position {follower.max_seq:,}, but the leader is at {leader.max_seq:,}. Stop "
-            "all writes, and compare again"
+    if leader.max_seq != follower.max_seq and not is_late:
+        detail = (
+            f"it is at position {follower.max_seq:,}, but the leader is at {leader.max_seq:,}. "
+            "Stop all writes, and compare again"
         )
-    return _find_keys(replicas, known_url, url, differing)
+        return ReplicaParity(url, "error", detail=detail)
+    try:
+        check = _compare_values(replicas, known_url, url)
+        if check.status == "mismatch" or is_late:
+            return check
+        return _compare_versions(replicas, known_url, url, differing)
+    except ClusterError as problem:  # the digests have already shown a difference
+        return ReplicaParity(url, "mismatch", detail=f"its keys could not be listed: {problem}")
 
 
-def _find_keys(
+def _compare_values(replicas: Replicas, known_url: str, url: str) -> ReplicaParity:
+    return compare(url, replicas.leader_contents(), replicas.contents(known_url, url))
+
+
+def _compare_versions(
     replicas: Replicas, known_url: str, url: str, buckets: Iterable[int]
 ) -> ReplicaParity:
-    """Find the keys that differ in these buckets.
-
-    A different value with an equal version is found only if no version in its bucket differs.
-    """
+    """Find the keys in these buckets whose last write was lost, although it changed no value."""
     leader: dict[str, object] = {}
     follower: dict[str, object] = {}
-    need_values = False
     for bucket in buckets:
-        expected = replicas.leader_digest(bucket).versions
-        actual = replicas.digest(known_url, url, bucket).versions
-        need_values |= expected == actual
-        leader |= expected
-        follower |= actual
-    if need_values:
-        leader = _with_values(leader, replicas.leader_contents())
-        follower = _with_values(follower, replicas.contents(known_url, url))
+        leader |= replicas.leader_digest(bucket).versions
+        follower |= replicas.digest(known_url, url, bucket).versions
     return compare(url, leader, follower)
-
-
-def _with_values(versions: Mapping[str, object], contents: Mapping[str, str]) -> dict[str, object]:
-    return {key: (value, versions.get(key)) for key, value in contents.items()}

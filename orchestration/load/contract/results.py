@@ -201,9 +201,13 @@ class TrialResult:
         return document
 
 
+def process_path(folder: Path, process: int) -> Path:
+    return folder / f"process-{process}.json"
+
+
 def write_process(folder: Path, process: int, result: Mapping[str, Any]) -> Path:
     """Writes the file of a process atomically; `result` comes from `TrialResult.to_json`."""
-    path = folder / f"process-{process}.json"
+    path = process_path(folder, process)
     partial = path.with_suffix(".partial")
     partial.write_bytes(msgspec.json.encode({"schema": SCHEMA, "process": process, **result}))
     partial.replace(path)

@@ -72,8 +72,8 @@ function card({ name, title, state: health, leads, role, facts, actions }) {
       group(name, ...actions.map(action => control(ACTIONS[action], action, name))) : '');
 }
 
-function wait({ ms, text, blocked }, k) {
-  const longest = Math.max(...state.waits.map(each => each.ms)) || 1;
+function wait({ ms, text, blocked }, k, bars) {
+  const longest = Math.max(...bars.map(each => each.ms)) || 1;
   return html('div', { class: state.chosen.k === String(k) ? 'good' : '' }, `k=${k}`,
     html('i', { style: `width: ${100 * ms / longest}%` }),
     html('span', { class: blocked ? 'bad' : '' }, text));
@@ -124,6 +124,8 @@ function show(mode) {
   patch($('#cards'), ...state.cards.map(card));
   patch($('#waits'), ...state.waits.map(wait));
   $('#waits').parentNode.hidden = !state.waits.length;
+  patch($('#catch-up'), ...state.catch_up.map(wait));
+  $('#catch-up').parentNode.hidden = !state.catch_up.length;
   patch($('#shared'), state.shared && `In all rows: ${state.shared}.`);
   patch($('tbody'), ...state.rows.flatMap(row => [row, ...row.requests]).map(result));
   patch($('#least-time'), state.least_time);

@@ -100,7 +100,7 @@ def test_follower_that_catches_up_is_waited_for_however_long_it_takes():
     assert waited_s > 4 * SETTLE_TIMEOUT_S
 
 
-@pytest.mark.parametrize(("arrival_s", "status"), [(25, "match"), (45, "mismatch")])
+@pytest.mark.parametrize(("arrival_s", "status"), [(25, "match"), (45, "error")])
 def test_follower_is_waited_for_as_long_as_its_link_delays_a_write(arrival_s, status):
     now_s = [0.0]
 

@@ -9,7 +9,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestration.engines.interface.polling import POLL_S
-from orchestration.engines.interface.replica_check import MAX_NAMED_KEYS, SETTLE_TIMEOUT_S, compare
+from orchestration.engines.interface.replica_check import (
+    MAX_NAMED_KEYS,
+    SETTLE_TIMEOUT_S,
+    Parity,
+    compare,
+)
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.digests import check_parity
 
@@ -251,6 +256,35 @@ def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
     assert cluster.slept_s < 60
 
 
+@pytest.mark.parametrize(
+    ("position", "data", "state", "keys"),
+    [
+        (at(5), {"b": "2"}, "behind", ("a", "b")),
+        (at(5, connected=False), {}, "behind", ("a",)),
+        (at(5, connected=False), {"a": "1"}, "behind", ()),
+        (at(9, connected=False), {"a": "1"}, "unreachable", ()),
+        (at(5, connected=False), None, "unreachable", ()),
+        (at(9), {}, "mismatch", ("a",)),
+    ],
+)
+def test_every_follower_that_can_be_read_is_compared(position, data, state, keys):
+    [replica] = msgspec.convert(check(FakeCluster([position], {"a": "1"}, data)), Parity).replicas
+    assert (replica.state, replica.named_keys) == (state, keys)
+    assert replica.status == ("mismatch" if state == "mismatch" else "error")
+    assert replica.differing_keys == (None if data is None else len(keys))
+
+
+def test_data_that_is_too_large_to_fetch_does_not_hide_a_mismatch():
+    class Large(FakeStore):
+        def answer(self, request):
+            if request.url.path == "/admin/replica-status":
+                return httpx.Response(200, json={"followers": {KNOWN: {"error": {}}}})
+            return super().answer(request)
+
+    store = Large({"a": ("1", 1, 9)}, {"a": ("2", 1, 9)}, is_reachable=False)
+    assert store.check().status == "mismatch"
+
+
 def test_a_leader_that_is_down_is_an_error_of_every_replica():
     """A dead leader yields a result, not an exception."""
 
@@ -281,25 +315,22 @@ def test_replicas_with_digests_are_compared_by_keys_values_and_versions(
     store = FakeStore(leader, follower, is_reachable=is_reachable)
     replica = store.check()
     assert replica.status == ("match" if leader == follower else "mismatch")
-    differing = {k for k in leader if follower.get(k) != leader[k]}
     assert set(replica.extra_keys or ()) == follower.keys() - leader.keys()
-    if any(k in follower and follower[k][1:] == leader[k][1:] for k in differing):
-        # Two values at one version may stay unnamed beside a key of their bucket that lags.
-        assert set(replica.mismatch_keys or ()) <= differing
-    else:
-        assert set(replica.mismatch_keys or ()) == differing
+    differing = {k for k in leader if k not in follower or follower[k][0] != leader[k][0]}
+    if not differing and not replica.extra_keys:
+        differing = {k for k in leader if follower[k] != leader[k]}
+    assert set(replica.mismatch_keys or ()) == differing
     if leader == follower:
         assert not store.has_moved_values
 
 
 @pytest.mark.parametrize("is_reachable", [True, False])
-def test_values_stay_where_they_are_if_the_versions_show_the_difference(*, is_reachable):
+def test_lost_write_that_changed_no_value_is_found(*, is_reachable):
     """A lost write is named by the versions of its bucket; a node out of reach is tried once."""
     leader = {"a": ("1", 1, 9), "b": ("2", 1, 8), "c": ("3", 1, 2)}
     store = FakeStore(leader, leader | {"b": ("2", 1, 7)}, is_reachable=is_reachable)
     replica = store.check()
     assert (replica.status, replica.mismatch_keys, replica.extra_keys) == ("mismatch", ("b",), ())
-    assert not store.has_moved_values
     assert is_reachable or store.asked.count(f"{REACHED}/digest") == 1
 
 

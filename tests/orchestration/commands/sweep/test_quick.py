@@ -9,8 +9,8 @@ import pytest
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import plan
-from orchestration.runner.measurement import _TrialWaits
 from orchestration.runs.records import read_run
+from orchestration.trials.waits import TrialWaits
 from tests.orchestration.commands.sweep import faked
 from tests.orchestration.commands.sweep.faked import FakeCluster, good_result, rows, run_sweep
 
@@ -88,8 +88,9 @@ def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):
 
 def test_waits_of_the_initial_records_do_not_count():
     cluster = TimingCluster()
-    waits = _TrialWaits(replace(SCENARIO, workload="ycsb-a"), cluster)
+    waits = TrialWaits(replace(SCENARIO, workload="ycsb-a"), cluster)
     cluster.asked += 20
     waits.note_second()
     waits.note_second()
-    assert waits.result()[0, 0.0] == 1_000
+    waits.finish()
+    assert waits.without_loading[0, 0.0] == 1_000

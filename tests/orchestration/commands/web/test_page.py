@@ -385,9 +385,9 @@ def test_no_row_shows_more_lost_than_acknowledged_writes():
 @pytest.mark.parametrize(
     ("statuses", "key_count", "tone", "text"),
     [
-        (["match"] * 3, 9, "good", "all 3 followers matched the leader (9 keys)."),
+        (["match"] * 3, 9, "good", "all 3 followers caught up and matched the leader (9 keys)."),
         (["match"] * 3, None, "good", "log position (no data was compared)."),
-        (["match"], 9, "doubtful", "1 of 3 followers matched the leader (9 keys)."),
+        (["match"], 9, "doubtful", "1 of 3 followers caught up and matched the leader (9 keys)."),
         ([], None, "doubtful", "not checked, because no follower could be read."),
         (["match", "error", "error"], 9, "doubtful", "n2 and n3 could not be compared with"),
         (["mismatch", "error", "match"], 9, "bad", "n1 differed from the leader (why); n2 could"),
@@ -405,7 +405,7 @@ def test_parity_line_claims_only_what_was_compared(statuses, key_count, tone, te
 
 def test_replicas_are_not_compared_while_a_node_is_down():
     assert parity.why_unchecked(view(1), KV) is None
-    assert parity.why_unchecked(view(1, "Uufu"), KV).text == "not checked, because n2 is frozen."
+    assert parity.why_unchecked(view(1, "Uufu"), KV) is None
     assert "there is no leader" in parity.why_unchecked(view(1, "kuuu"), KV).text
 
 

@@ -245,7 +245,7 @@ def test_a_frozen_node_is_waited_for_once_and_shortly(monkeypatch, state, capsys
     assert waited_s == [LOOK_TIMEOUT_S] * 2
     told = capsys.readouterr().err
     assert "Cannot reach http://reached from this machine. Requesting the data" in told
-    assert "could not be compared: http://reached" in told
+    assert "http://reached could not be reached" in told
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,64 @@
+"""The keys that differed right after the last write of the seed workload, and in the end."""
+
+import math
+from collections.abc import Sequence
+
+from orchestration.commands.sweep.tables import key_columns
+from orchestration.engines.interface.replica_check import Parity
+from orchestration.findings.configurations import Configuration
+from orchestration.findings.wording import labeled
+from orchestration.report.document import Column, Table, words
+from orchestration.report.markup import literal
+from orchestration.report.parity import detail_of
+from orchestration.runs.records import Run
+from orchestration.text import ABSENT
+
+
+def counts_table(run: Run, configurations: Sequence[Configuration]) -> Table | None:
+    delays_ms = [row.last_write.after_ms for row in run.rows if row.last_write]
+    if not delays_ms:
+        return None
+    within_ms = math.ceil(max(delays_ms))
+    at_once, in_the_end = [], []
+    for configuration in configurations:
+        trials = [row for row in run.rows if configuration.has(row) and not row.is_derived]
+        at_once.append(_copies([row.last_write.parity for row in trials if row.last_write]))
+        in_the_end.append(_copies([row.parity for row in trials]))
+    return Table(
+        heading="Copies of keys on the followers that differed from the leader's",
+        columns=[
+            *key_columns(configurations),
+            Column(f"right after the last write\n(read within {within_ms:,} ms)", at_once),
+            Column("after waiting\nfor the followers", in_the_end),
+        ],
+        caption="The first count is of writes that were still on their way, and is not an error.",
+    )
+
+
+def _copies(checks: Sequence[Parity]) -> str:
+    """Return "22 of 50", over the followers that could be read."""
+    differing = total = 0
+    for check in checks:
+        for replica in check.replicas:
+            if replica.was_read:
+                differing += replica.differing_keys or 0
+                # A follower can have more keys than the leader.
+                total += max(check.key_count or 0, replica.differing_keys or 0)
+    return f"{differing:,} of {total:,}" if total else ABSENT
+
+
+def keys_table(run: Run, configurations: Sequence[Configuration]) -> Table:
+    rows = [
+        (label, str(row.block + 1), literal(row.name_of(check)), detail_of(check))
+        for label, configuration in labeled(configurations)
+        for row in run.rows
+        if configuration.has(row) and row.last_write
+        for check in row.last_write.parity.replicas
+        if check.status != "match"
+    ]
+    columns = [
+        words(heading, [row[index] for row in rows])
+        for index, heading in enumerate(["quorum", "trial", "follower", "keys"])
+    ]
+    heading = "Keys that differed right after the last write"
+    return Table(heading=heading, columns=columns, look="words")
