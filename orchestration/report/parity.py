@@ -23,6 +23,10 @@ def all_of(size: int, noun: str) -> str:
     return {1: f"the {noun}", 2: f"both {plural(noun)}"}.get(size, f"all {count(size, noun)}")
 
 
+def full_name(url: str, node_id: str | None) -> str:
+    return f"{node_id} at {url}" if node_id else url
+
+
 def predicate_of(state: str, leader_noun: str) -> str:
     """Return the words for a `ReplicaParity.state`, which fit one follower or several."""
     return _PREDICATES[state].format(leader=leader_noun)
@@ -44,8 +48,9 @@ def grouped(predicates: Iterable[tuple[str, str]]) -> list[str]:
 
 def detail_of(check: ReplicaParity) -> str:
     """Return why a follower did not match, with the first keys that differ."""
-    named = [code(shortened(key, KEY_CHARACTERS)) for key in check.named_keys[:NAMED_KEYS]]
-    if len(check.named_keys) > NAMED_KEYS:
-        named.append("others")
+    named = [code(shortened(key, KEY_CHARACTERS)) for key in check.mismatch_keys or ()]
+    named += [f"{code(shortened(key, KEY_CHARACTERS))} (extra)" for key in check.extra_keys or ()]
+    if len(named) > NAMED_KEYS:
+        named = [*named[:NAMED_KEYS], "others"]
     parts = [literal(check.detail.removesuffix(".")), series(named)]
     return ": ".join(filter(None, parts)) or "no detail was recorded"

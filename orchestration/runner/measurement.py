@@ -222,7 +222,7 @@ class Measurement:
         self.skipped.add(trial.k)
         self._run.record(skipped_quorums=sorted(self.skipped))
         followers = plural(self._engine.follower_noun)
-        self.progress.say(f"[skipped] k={trial.k}: too few {followers} can acknowledge writes.")
+        self.progress.say(f"[skipped] k={trial.k}: with so few {followers}, writes would block.")
 
     def _check_followers(self, k: int, spec: ClusterSpec) -> None:
         """Go by the last replica check, unless an existing cluster is about to be asked for k."""

@@ -47,7 +47,9 @@ class LastWriteWatch:
 
     def comparison(self, result: TrialResult) -> LastWrite | None:
         snapshot = self._snapshot.result() if self._snapshot else None
-        if snapshot is None or not snapshot.followers or result.ended_early:
+        # A write that failed can be on the followers and not yet on the leader.
+        has_failures = result.ended_early or any(part.errors for part in result.operations.values())
+        if snapshot is None or not snapshot.followers or has_failures:
             return None
         checks = (
             as_behind(compare(url, snapshot.leader, contents))

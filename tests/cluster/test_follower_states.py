@@ -6,7 +6,7 @@ import re
 import pytest
 
 from orchestration.system.network import free_ports
-from tests.cluster.nodes import CORRUPTION, http_client
+from tests.cluster.nodes import CORRUPTION, http_client, wait_until
 from tests.cluster.tool import rows_of
 from tests.cluster.web import playing
 
@@ -62,10 +62,11 @@ def test_each_state_is_reported_in_each_place(tool, troubled, client, tmp_path):
     done = tool.run(*SEED, "--k", "1,4", "--out", tmp_path, SPAWN_CLUSTER="0", **variables)
     assert done.returncode == 1, done.stderr
     text = " ".join(done.stdout.replace("`", "").split())
-    assert f"{partitioned} stayed behind the leader after the trial {behind}" in text
+    assert f"follower4 at {partitioned} stayed behind the leader after the trial {behind}" in text
     assert f"{stopped} could not be reached" in text
     assert f"3 of 5 followers took part throughout: {healthy}, {corrupted} and {slow}" in text
     assert "It skipped k=4" in text
+    assert "4 of 12 (3 not read)" in text
     assert "Removed the workload's 3 keys" in done.stderr
     summary = json.loads((tmp_path / "perf_summary.json").read_bytes())
     assert [*map(state_of, summary["parity"])] == states
@@ -121,6 +122,20 @@ def test_stopped_follower_leaves_the_latency_of_the_other_k(tool, make_cluster, 
     assert row["response_ms"]["mean"] >= 198
 
     assert cluster.client.get(f"{cluster.leader.url}/admin/quorum").json()["write_quorum"] == 1
+
+
+def test_sweep_goes_on_after_one_of_its_own_followers_has_died(tool, tmp_path):
+    """It dies during the burn-in at k=2, which leaves the leader with uncommitted writes."""
+    options = "--followers", "2", "--k", "1,2", "--trials", "2", "--rate", "20", "--out", tmp_path
+    with tool.started("sweep", *options, "--warmup", "1", "--duration", "2") as sweep:
+        wait_until(lambda: [*tmp_path.glob("*/*/trials/*/timeline-0.csv")], "the load runs", 120)
+        tool.node("follower2").kill()
+        output = " ".join(sweep.communicate(timeout=300)[0].split())
+    assert sweep.returncode == 2, output
+    assert "It skipped k=2" in output
+    assert "only 1 of 2 followers took part throughout: follower1." in output
+    last = rows_of(tmp_path)[-1]
+    assert (last["k"], last["block"], last["errors"]) == (1, 1, {})
 
 
 def test_partitioned_postgres_standby_is_behind_and_not_corrupted(tool, require_server):

@@ -342,7 +342,7 @@ def test_original_workload_honours_its_variables(tool, tmp_path, make_cluster):
     # And the changes of k, each with two updates of the run's record, and the removal of the keys.
     assert 100 < cluster.links()["last_seq"] <= 100 + 20
     assert cluster.client.get(f"{cluster.leader.url}/dump").json() == {}
-    assert {row["parity"]["key_count"] for row in rows} == {4 + 1}  # with the run's record
+    assert {row["parity"]["key_count"] for row in rows} == {4}  # without the run's record
     perf = json.loads((tmp_path / "seed" / "perf_summary.json").read_text("utf-8"))
     assert perf["leader_url"] == cluster.leader.url
     assert [result["quorum"] for result in perf["results"]] == [1, 3]

@@ -20,7 +20,7 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
 from orchestration.report.markup import plain
-from orchestration.report.parity import detail_of, grouped, predicate_of
+from orchestration.report.parity import detail_of, full_name, grouped, predicate_of
 from orchestration.runner.clusters import identify_cluster, password_of, report_leftover
 from orchestration.system.terminal import (
     make_console,
@@ -76,7 +76,7 @@ def parity(
     code = OF_PARITY[result.status]
     if code != ExitCode.OK:
         clauses = grouped(
-            (check.url, predicate_of(check.state, "leader"))
+            (full_name(check.url, check.node_id), predicate_of(check.state, "leader"))
             for check in result.replicas
             if check.status != "match"
         )

@@ -12,6 +12,7 @@ from orchestration.findings.configurations import Configuration, measured_ms, va
 from orchestration.findings.figure import TOO_HIGH, UNRELIABLE
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
+from orchestration.load.contract.silences import SHORTEST_STALL_MS
 from orchestration.report import marks, sections
 from orchestration.report.document import Caution, Judgement
 from orchestration.report.incidents import incidents, mix_warnings, often_failing
@@ -162,7 +163,9 @@ def _notes(
         why = literal(reason.describe(run.manifest.engine).removesuffix("."))
         yield Caution(f"At {wording.listed(named, among=keys)}, {why}.", reason.remedy)
     measured = [
-        measured_ms(configuration) for configuration in configurations if configuration.shown_ms
+        measured_ms(configuration)
+        for configuration in configurations
+        if configuration.shown_ms and configuration.status != "invalid"
     ]
     lacking = [name for name in STATISTICS if any(name not in shown for shown in measured)]
     if lacking and not summary.advice:  # longer trials of a distorted run would not help
@@ -178,6 +181,24 @@ def _incidents(run: Run, configurations: Sequence[Configuration]) -> list[Cautio
     return warnings
 
 
+def _slow_catch_up(configurations: Sequence[Configuration]) -> Iterator[Caution]:
+    """A follower that recovers before the replica check leaves no other trace."""
+    slow = [
+        each.key
+        for each in configurations
+        if each.catch_up_ms
+        and each.catch_up_ms.is_valid
+        and each.theory_catch_up_ms is not None
+        and each.catch_up_ms.value > 2 * each.theory_catch_up_ms + SHORTEST_STALL_MS
+    ]
+    if slow:
+        where = wording.listed(slow, among=[each.key for each in configurations])
+        yield Caution(
+            f"At {where}, the catch-up time is far longer than the link delays explain. A follower "
+            "was slow, or briefly partitioned."
+        )
+
+
 def _conditions(
     run: Run, configurations: Sequence[Configuration], summary: Summary
 ) -> Iterator[Caution]:
@@ -186,6 +207,7 @@ def _conditions(
     yield from marks.origin_notes(each.shown_ms.get("mean") for each in configurations)
     yield from map(Caution, wording.server_warnings(run))
     yield from _incidents(run, configurations)
+    yield from _slow_catch_up(configurations)
     yield from mix_warnings(run)
     if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):
         trials = count(sum(bool(row.own_exit_code) for row in run.rows), "trial")

@@ -15,6 +15,7 @@ from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.requests import decimals_of, names_by_cost
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
+from orchestration.config.limits import format_quorums
 from orchestration.findings import wording
 from orchestration.findings.configurations import measured_ms, response_times
 from orchestration.findings.figure import text_of
@@ -32,7 +33,7 @@ from orchestration.report.charts import (
 )
 from orchestration.report.marks import point_style
 from orchestration.report.markup import spans
-from orchestration.text import exact, plural, shortened, span
+from orchestration.text import count, exact, plural, shortened, span
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -62,7 +63,7 @@ class Series(NamedTuple):
 MEAN = Series("mean", BLUE, "o", "below")
 P99 = Series("p99", VERMILLION, "s", "above")
 CATCH_UP = Series("catch-up", GREEN, "o", "above")
-SEED_SERIES = (Series("p50", INK, "v"), Series("p95", PURPLE, "D"), MEAN, P99)
+SEED_SERIES = (Series("p50", INK, "o"), Series("p95", PURPLE, "D"), MEAN, P99)
 LINE_LABELS = {"p50": "median", CATCH_UP.name: "mean"}
 # The chart of the catch-up time is below that of the latency.
 HEIGHT_RATIOS = (2.3, 1)
@@ -137,6 +138,11 @@ def _key(run: Run, configurations: Sequence[Configuration]) -> str:
     if counts := sorted(each.headline_ok for each in configurations if "p99" in each.rough_ms):
         samples = span(map(exact, (counts[0], counts[-1])))
         sentences.append(f"High percentiles of {samples} samples are rough.")
+    if absent := max((len(row.parity.absent) for row in run.rows), default=0):
+        followers = count(run.manifest.followers, wording.engine_of(run.manifest).follower_noun)
+        sentences.append(f"{absent} of {followers} stayed behind or could not be reached.")
+    if skipped := run.manifest.skipped_quorums:
+        sentences.append(f"The run skipped k={format_quorums(skipped)}.")
     return " ".join(sentences)
 
 

@@ -8,7 +8,14 @@ from orchestration.findings import wording
 from orchestration.report import sections
 from orchestration.report.document import Column, Judgement, Table, Tone, words
 from orchestration.report.markup import literal
-from orchestration.report.parity import all_of, describe_problem, detail_of, grouped, predicate_of
+from orchestration.report.parity import (
+    all_of,
+    describe_problem,
+    detail_of,
+    full_name,
+    grouped,
+    predicate_of,
+)
 from orchestration.runs.records import Run, TrialRow
 from orchestration.text import count, plural
 
@@ -132,12 +139,14 @@ def _after(times: int, trials: int, noun: str) -> str:
 
 def _by_follower(trials: Iterable[TrialRow]) -> dict[str, list[ReplicaParity]]:
     checks: dict[str, list[ReplicaParity]] = {}
+    node_ids: dict[str, str] = {}
     for row in trials:
+        node_ids |= row.node_ids
         for replica in row.parity.replicas:
-            node_id = row.node_ids.get(replica.url)
-            name = f"{node_id} at {replica.url}" if node_id else replica.url
-            checks.setdefault(name, []).append(replica)
-    return checks
+            checks.setdefault(replica.url, []).append(replica)
+            if replica.node_id:
+                node_ids[replica.url] = replica.node_id
+    return {full_name(url, node_ids.get(url)): checks[url] for url in checks}
 
 
 def _has_own_data(run: Run) -> bool:

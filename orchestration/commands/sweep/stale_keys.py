@@ -22,8 +22,9 @@ def counts_table(run: Run, configurations: Sequence[Configuration]) -> Table | N
     at_once, in_the_end = [], []
     for configuration in configurations:
         trials = [row for row in run.rows if configuration.has(row) and not row.is_derived]
-        at_once.append(_copies([row.last_write.parity for row in trials if row.last_write]))
-        in_the_end.append(_copies([row.parity for row in trials]))
+        early = [row.last_write.parity for row in trials if row.last_write]
+        at_once.append(_copies(early, run.manifest.followers))
+        in_the_end.append(_copies([row.parity for row in trials], run.manifest.followers))
     return Table(
         heading="Copies of keys on the followers that differed from the leader's",
         columns=[
@@ -31,20 +32,23 @@ def counts_table(run: Run, configurations: Sequence[Configuration]) -> Table | N
             Column(f"right after the last write\n(read within {within_ms:,} ms)", at_once),
             Column("after waiting\nfor the followers", in_the_end),
         ],
-        caption="The first count is of writes that were still on their way, and is not an error.",
+        caption="The first count includes writes that were on their way, and affects no verdict.",
     )
 
 
-def _copies(checks: Sequence[Parity]) -> str:
-    """Return "22 of 50", over the followers that could be read."""
-    differing = total = 0
+def _copies(checks: Sequence[Parity], followers: int) -> str:
+    """Return "22 of 50", or "22 of 40 (10 not read)"."""
+    differing = total = unread = 0
     for check in checks:
-        for replica in check.replicas:
-            if replica.was_read:
-                differing += replica.differing_keys or 0
-                # A follower can have more keys than the leader.
-                total += max(check.key_count or 0, replica.differing_keys or 0)
-    return f"{differing:,} of {total:,}" if total else ABSENT
+        keys = check.key_count or 0
+        counts = [replica.differing_keys or 0 for replica in check.replicas if replica.was_read]
+        differing += sum(counts)
+        total += sum(max(keys, count) for count in counts)  # a follower can have extra keys
+        unread += keys * (followers - len(counts))
+    if not total:
+        return ABSENT
+    text = f"{differing:,} of {total:,}"
+    return f"{text} ({unread:,} not read)" if unread else text
 
 
 def keys_table(run: Run, configurations: Sequence[Configuration]) -> Table:

@@ -147,12 +147,6 @@ def check_parity(
             waiting_for, say, longest_delay_ms=longest_delay_ms, clock=clock, sleep=sleep
         )
         positions = control.positions(leader_url)
-        if uncommitted := positions.last_seq - positions.stable_seq:
-            return nothing_compared(
-                follower_urls,
-                f"the leader has {count(uncommitted, 'uncommitted entry')}, so its data is not "
-                "final. Stop all writes, restore any missing followers, and compare again",
-            )
         disconnected = {link.url for link in positions.links if not link.is_connected}
         connected = [url for known, url in follower_urls.items() if known not in disconnected]
         if relayed := [url for url in unreachable or () if url in connected]:
@@ -172,7 +166,15 @@ def check_parity(
         return nothing_compared(follower_urls, problem)
     late = {link.url: link for link in positions.links if link.url in lagging(positions)}
 
+    uncommitted = positions.last_seq - positions.stable_seq
+
     def compare_one(known_url: str, url: str) -> ReplicaParity:
+        if uncommitted and known_url not in late:
+            detail = (
+                f"the leader has {count(uncommitted, 'uncommitted entry')}, so its data is not "
+                "final. Stop all writes, restore any missing followers, and compare again"
+            )
+            return ReplicaParity(url, "error", detail=detail)
         if has_digests:
             check = _compare_digests(replicas, known_url, url, is_late=known_url in late)
         else:
@@ -184,18 +186,22 @@ def check_parity(
         key_count = keys - len(own_keys) if keys else keys
     else:
         key_count = len(replicas.leader_contents())
-    return compare_followers(follower_urls, compare_one, key_count)
+    node_ids = {follower_urls.get(link.url): link.node_id for link in positions.links}
+    checks = (
+        check if check.status == "match" else replace(check, node_id=node_ids.get(check.url))
+        for check in compare_followers(follower_urls, compare_one, key_count).replicas
+    )
+    return Parity.of(checks, key_count)
 
 
 def _of_late_follower(check: ReplicaParity, link: Link, positions: Positions) -> ReplicaParity:
     """Equal data is no match either, while a follower lacks entries or cannot receive any."""
     if check.status != "match":
         return as_behind(check)
-    is_behind = link.is_connected or link.contiguous < positions.last_seq
     return replace(
         check,
         status="error",
-        cause="behind" if is_behind else "unreachable",
+        cause="behind" if link.is_connected else "unreachable",
         detail=f"no key differs, but it {lagging(positions)[link.url]}",
         differing_keys=0,
     )

@@ -183,3 +183,9 @@ def test_writes_that_arrive_during_the_comparison_are_no_mismatch(late_writes, s
         contents=lambda _: {"a": min(next(reads), late_writes)},
     )
     assert compare_contents(cluster, sleep=lambda _: None).status == status
+
+
+@pytest.mark.parametrize(("position", "state"), [(3, "behind"), (None, "behind"), (5, "mismatch")])
+def test_only_a_follower_that_has_caught_up_can_be_a_mismatch(position, state):
+    (replica,) = compared({"a": "1"}, position)[0].replicas
+    assert (replica.state, replica.mismatch_keys) == (state, ("b",))

@@ -261,7 +261,9 @@ def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
     [
         (at(5), {"b": "2"}, "behind", ("a", "b")),
         (at(5, connected=False), {}, "behind", ("a",)),
-        (at(5, connected=False), {"a": "1"}, "behind", ()),
+        (at(5), {"a": "1"}, "behind", ()),
+        (at(5, stable=5, connected=False), {}, "behind", ("a",)),
+        (at(5, stable=5, connected=False), None, "unreachable", ()),
         (at(9, connected=False), {"a": "1"}, "unreachable", ()),
         (at(5, connected=False), None, "unreachable", ()),
         (at(9), {}, "mismatch", ("a",)),

@@ -133,3 +133,12 @@ def test_stall_that_fills_the_cores_is_not_discarded():
     row = row_of(result_of(held(DUE_S + 0.002, 2.0, 1.0)), machine=busy)
     assert (row.status, is_distorted(row)) == ("machine-bound", False)
     assert is_distorted(row_of(result_of(DUE_S + 0.002), machine=busy))
+
+
+@pytest.mark.parametrize(("length_s", "is_stall"), [(0.9, False), (1.5, True)])
+def test_the_seed_workload_may_be_silent_for_as_long_as_its_links_take(length_s, is_stall):
+    scenario = to_scenario(sweep_request(quorums="1", total_requests=1_300), fresh_seed=1)
+    result = result_of(held(DUE_S + 0.001, 2.0, length_s))
+    cluster, observed = ClusterInfo("memory", (0, 1_000)), Observations(Parity("match"), IDLE)
+    row = trial_row(scenario, plan(scenario)[0], result, cluster, observed, "")
+    assert bool(row.stall_ms) == is_stall

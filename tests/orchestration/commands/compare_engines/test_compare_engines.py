@@ -212,6 +212,14 @@ def test_replicas_that_differ_are_a_violation(tmp_path, capsys, file):
 
 
 @pytest.mark.usefixtures("no_charts")
+def test_comparison_with_a_skipped_k_is_inconclusive(tmp_path, capsys):
+    skipped = {"skipped_quorums": [5], "planned_trials": 99}
+    folder = simulated.write_run(tmp_path / "run", simulated.sweep(), engine="valkey", **skipped)
+    assert compare([folder], tmp_path / "out", is_quiet=True, is_json=True) == 2
+    assert "It skipped k=5" in capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("no_charts")
 def test_comparison_without_valid_results_is_inconclusive(tmp_path, capsys):
     rows = simulated.sweep(stamp="machine-bound")
     folder = simulated.write_run(tmp_path / "run", rows, engine="valkey")

@@ -154,6 +154,16 @@ def test_replica_that_differs_makes_the_verdict_violated(folder):
     assert "replica" in document_of(folder).warnings[0].cause
 
 
+@pytest.mark.parametrize(("from_rate", "verdict"), [(0, "unknown"), (1_001, "valid")])
+def test_follower_that_is_behind_at_a_sustained_rate_is_no_pass(folder, from_rate, verdict):
+    def lagging(rate, n):
+        replica = {"url": "http://f1", "status": "error", "cause": "behind"}
+        behind = {"parity": {"status": "error", "replicas": [replica]}}
+        return queue(1_000)(rate, n) | (behind if rate >= from_rate else {})
+
+    assert summary_of(folder, {0: queue(1_000), 3: lagging}).verdict == verdict
+
+
 def test_found_rate_with_a_disturbed_trial_marks_its_latency_and_stores_none(folder):
     """Two of three confirmed it, and the third invalidates the latencies, not the rate."""
 

@@ -58,7 +58,7 @@ def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
     assert "--quick" in str(report.warnings)
     assert "derived from 2 trials at k=0" in report.sentence
     assert [row[1].startswith("~") for row in report.table.rows] == [False, True]
-    assert "after each of 2 trials" in report.check.text
+    assert "(2 trials" in report.check.text
 
 
 @pytest.mark.parametrize("is_overloaded", [False, True])

@@ -89,3 +89,18 @@ def test_seed_workload_gives_the_option_for_delays_it_ignores(
     run_command([*command, *advice[2].split()])
     output = capsys.readouterr()
     assert (json.loads(output.out)["scenario"]["delay_ms"], output.err) == (delay_ms, "")
+
+
+def test_catch_up_time_that_the_links_cannot_explain_gets_a_warning(make_run):
+    run = make_run([trial(1, catch_up_ms=90.0), trial(4, catch_up_ms=900.0)])
+    assert "At k=4, the catch-up time is far longer" in printed(document(run, summarise(run)), 80)
+
+
+def test_chart_says_that_a_follower_and_a_k_are_missing(make_run):
+    replica = {"url": "http://f5", "status": "error", "cause": "behind"}
+    run = make_run(
+        [trial(1, parity={"status": "error", "replicas": [replica]})], skipped_quorums=[5]
+    )
+    texts = " ".join(text.get_text() for text in draw_quorums(run, summarise(run)).texts)
+    expected = "1 of 5 followers stayed behind or could not be reached. The run skipped k=5."
+    assert expected in texts.replace("\n", " ")

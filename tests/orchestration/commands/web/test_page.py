@@ -416,3 +416,13 @@ def test_later_match_does_not_withdraw_a_mismatch():
     expected = {"tone": "bad", "text": "At 9 s, both matched. At 5 s, n1 differed."}
     assert board.state(9)["parity"] == expected
     assert document(board, match).check == ("Parity", "both matched. At 5 s, n1 differed.", "bad")
+
+
+@pytest.mark.parametrize(("writes", "is_shown"), [(99, False), (100, True)])
+def test_a_p99_is_shown_once_a_write_lies_beyond_it(writes, is_shown):
+    board = PageModel(KV, Sweep())
+    board.observe(view(1), Offered(50), 0)
+    for at_s in (2, 3):  # a second counts when the next one ends
+        board.add(Second({5_000_000: writes}, 0, 0, 0, 5_000_000), at_s)
+    (row,) = board.results()["rows"]
+    assert (row["acknowledged"], row["p99"] == row["max"]) == (str(writes), is_shown)

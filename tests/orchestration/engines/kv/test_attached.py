@@ -413,3 +413,18 @@ def test_background_cluster_gets_those_statements_only_if_its_cleanup_fails():
     nodes.refused = {"/admin/quorum"}
     with pytest.raises(ClusterError, match="curl -s -X POST http://leader/admin/quorum"):
         cluster.stop()
+
+
+def test_followers_in_containers_are_read_through_the_leader():
+    class Containers(FakeNodes):
+        def answer(self, request):
+            if request.url.path == "/admin/replica-status":
+                return httpx.Response(200, json={"followers": {"http://inner-f1": {"old": "1"}}})
+            return super().answer(request)
+
+    nodes = Containers()
+    nodes.refused = {"inner-f1", "inner-f2"}
+    cluster = attached(LEADER, nodes.control())
+    cluster.start()
+    assert cluster.read_all_nodes()[:2] == ({"theirs": "1"}, {"http://inner-f1": {"old": "1"}})
+    cluster.stop()
