@@ -542,16 +542,18 @@ def types(session: nox.Session) -> None:
 
 @nox.session
 def coverage(session: nox.Session) -> None:
-    """Measure the branch coverage of the default suite, excluding subprocesses."""
-    install(session, "dev")
-    run(session, "coverage", "erase")
-    # Coverage starts in each process that has this variable. tests/conftest.py ends its spread.
-    measured = {"COVERAGE_PROCESS_START": str(ROOT / "pyproject.toml")}
-    arguments = session.posargs or ("--suite=default", *IN_PARALLEL)
-    run(session, "pytest", "--hypothesis-profile=thorough", *arguments, env=measured)
+    """Measure the branch coverage of the default suite (--report only checks existing data)."""
+    is_measured = session.posargs == ["--report"]
+    install(session, "tests" if is_measured else "dev")
+    if not is_measured:
+        run(session, "coverage", "erase")
+        # Coverage starts in each process that has this variable. tests/conftest.py ends its spread.
+        measured = {"COVERAGE_PROCESS_START": str(ROOT / "pyproject.toml")}
+        arguments = session.posargs or ("--suite=default", *IN_PARALLEL)
+        run(session, "pytest", "--hypothesis-profile=thorough", *arguments, env=measured)
     run(session, "coverage", "combine", "--quiet")
     run(session, "coverage", "report", "--skip-covered")
-    if not session.posargs:  # a selection of tests cannot cover all of these modules
+    if is_measured or not session.posargs:  # a selection of tests cannot cover all of these modules
         pure = ",".join(PURE_MODULES)
         run(
             session, "coverage", "report", f"--include={pure}", "--show-missing", "--fail-under=100"

@@ -4,7 +4,7 @@
 fixtures that a test uses decide where it belongs; docs/testing.md has the rules.
 
 CI divides the tests in another way too. Each test is in exactly one of `PARTS`: every run has the
-part "fixed", and the others take turns.
+part "fixed", and the others are long checks.
 """
 
 import inspect

@@ -1,5 +1,6 @@
-"""What every run of CI has, and which long checks it chooses for a change."""
+"""What every run of CI has, and which long checks cover a change."""
 
+import os
 import re
 import runpy
 import subprocess
@@ -11,7 +12,7 @@ import pytest
 from tests.docs.pages import ROOT, table_after
 from tests.suites import PARTS
 
-SCRIPT = ROOT / ".ci/choose_checks.py"
+SCRIPT = ROOT / ".ci/long_checks.py"
 PAGE = ROOT / "docs/testing.md"
 
 
@@ -20,16 +21,75 @@ def ci():
     return SimpleNamespace(**runpy.run_path(str(SCRIPT)))
 
 
-def test_change_is_checked_whatever_the_commit(ci):
-    change = {"orchestration/commands/rehearsal/watch.py": 30, "kv_app/api/ops.py": 2}
-    firsts = {next(ci.choose(change, turn)).name for turn in range(len(ci.CHECKS))}
-    assert firsts == {f"rehearsals:test_{name}" for name in ("faults", "healthy", "writes")}
+def names_covering(ci, *paths):
+    return [check.name for check in ci.covering(paths)]
 
 
-def test_without_a_covered_change_all_checks_take_turns(ci):
-    runs = [[*ci.choose({"README.md": 9}, turn)] for turn in range(len(ci.CHECKS))]
-    assert {check for run in runs for check in run} == {*ci.CHECKS}
-    assert all(sum(check.minutes for check in run) <= ci.MINUTES for run in runs if run[1:])
+def test_every_check_that_covers_a_change_is_listed(ci):
+    names = names_covering(ci, "orchestration/commands/rehearsal/watch.py", "kv_app/api/ops.py")
+    rehearsals = [f"rehearsals:test_{name}" for name in ("faults", "healthy", "writes")]
+    assert names == ["fuzz", *rehearsals]
+    assert names_covering(ci, "README.md") == []
+
+
+@pytest.mark.parametrize(
+    ("path", "required"),
+    [
+        (".dockerignore", ["containers"]),
+        ("Dockerfile", ["containers"]),
+        ("docker-compose.yml", ["containers"]),
+        ("orchestration/engines/kv/compose.py", ["containers"]),
+        ("pyproject.toml", ["containers"]),
+        ("requirements/node.txt", ["containers"]),
+        ("kv_app/api/ops.py", []),
+    ],
+)
+def test_compose_runs_if_its_files_or_the_dependencies_change(
+    tmp_path, require_program, path, required
+):
+    def run(*command, **variables):
+        environment = os.environ | {"CI_BASE": ""} | variables
+        return subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+
+    git = (require_program("git"), "-c", "user.name=test", "-c", "user.email=test@example.com")
+    run(*git, "init")
+    for time, changed in (("01:00", "Dockerfile"), ("11:00", path), ("12:00", "README.md")):
+        (tmp_path / changed).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / changed).write_text(time)
+        run(*git, "add", ".")
+        run(*git, "commit", "-m", changed, GIT_COMMITTER_DATE=f"2025-06-01T{time}:00Z")
+    assert run(sys.executable, SCRIPT, "required").split() == required
+    assert run(sys.executable, SCRIPT, "required", CI_BASE="HEAD~").split() == []
+
+
+@pytest.mark.parametrize("failing", ["a", "c", "e", None])
+def test_failed_command_fails_its_step_and_the_run_but_later_steps_run(
+    tmp_path, require_program, failing
+):
+    script = f"""
+        set -euo pipefail
+        source .ci/steps.sh
+        work=$1
+        run_step() {{ [ "$1" != {failing} ]; echo "finished $1"; }}
+        together "a b" "c d"
+        steps e f
+        summarize
+    """
+    command = [require_program("bash"), "-c", script, "bash", tmp_path]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    finished = re.findall(r"finished (\w)", done.stdout)
+    assert finished == [name for name in "abcdef" if name != failing]
+    expected = (1, f"Failed steps: {failing}") if failing else (0, "All steps passed.")
+    assert (done.returncode, done.stdout.splitlines()[-1]) == expected
+
+
+def test_fixed_part_runs_each_step_that_the_page_lists():
+    script = (ROOT / ".ci/run").read_text(encoding="utf-8")
+    listed = sorted(row[0].strip("`") for row in table_after(PAGE, "The fixed part"))
+    accepted = re.search(r"fixed_steps=\((.+)\)", script)[1].split()
+    words = re.findall(r"\w+", re.search(r"fixed_part\(\) \{([^}]+)", script)[1])
+    assert sorted(accepted) == listed
+    assert sorted(word for word in words if word not in {"together", "steps"}) == listed
 
 
 def test_each_part_but_the_fixed_one_is_a_long_check(ci):
@@ -44,10 +104,8 @@ def test_each_part_but_the_fixed_one_is_a_long_check(ci):
         ("orchestration/load/drivers/valkey.py", "extended:valkey"),
     ],
 )
-def test_change_to_another_engine_can_get_its_tests(ci, path, name):
-    turns = range(len(ci.CHECKS))
-    firsts = {next(ci.choose({path: 1}, turn)).name for turn in turns}
-    assert [first for first in firsts if first.startswith("extended:")] == [name]
+def test_change_to_another_engine_is_covered_by_its_part(ci, path, name):
+    assert [check for check in names_covering(ci, path) if check.startswith("extended:")] == [name]
 
 
 def fixed_tests_by_guide():

@@ -1,29 +1,33 @@
-"""Prints the long checks for a run of CI: ``choose_checks.py [all]``, in the repository.
+"""Lists the long checks, which together take hours. Run it in the repository.
 
-They follow the fixed part, and together take hours. Those that cover the most changed lines come
-first, and the others take turns in the time that remains. A commit always gets the same checks.
+long_checks.py            describes those that cover the change
+long_checks.py required   names those that .ci/run adds to its fixed part for the change
+long_checks.py all        names all of them
 """
 
 import os
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
-MINUTES: Final = 5
 # Without CI_BASE, the change consists of the commits of so many hours before the last one.
 CHANGE_HOURS: Final = 4
+# Compose is one of the README's ways to run Quorumeter, and the fixed part starts no container.
+REQUIRED: Final = ("containers",)
 
 
 class Check(NamedTuple):
-    """``name`` is for ``check`` in .ci/run. It covers the paths that contain one of the words."""
+    """``name`` is for ``run_step`` in .ci/run. It covers paths that contain one of the words."""
 
     name: str
     minutes: int
     words: str
 
 
+_CONTAINERS: Final = "Dockerfile docker compose base-image.sh drill-job.yaml"
+_DEPENDENCIES: Final = "pyproject.toml requirements/"
 _ENGINES: Final = "engines/base engines/interface tests/orchestration/engines/test_"
 _MEMO: Final = "commands/advise runbook tests/journeys"
 _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
@@ -36,6 +40,7 @@ CHECKS: Final = (
     Check("every_engine", 4, "orchestration/engines/*/local.py commands/engines load/drivers"),
     Check("power", 3, "kv_app/storage campaigns/power"),
     Check("oldest_packages", 3, "pyproject.toml"),
+    Check("newest_python_full", 5, f"{_DEPENDENCIES} tests/conftest.py"),
     Check("failovers", 3, "kv_app/failover campaigns/failovers"),
     Check("kills", 2, "kv_app/storage kv_app/replica/ campaigns/kills"),
     Check("truth", 4, "load/measuring load/sending trials/audit tests/truth"),
@@ -87,49 +92,53 @@ CHECKS: Final = (
     Check("rehearsals:test_healthy", 8, _REHEARSAL),
     Check("rehearsals:test_writes", 10, _REHEARSAL),
     Check("members:test_members", 17, _MEMBERS),
-    Check("packaging", 10, "pyproject.toml requirements/ tests/packaging"),
-    Check("containers", 10, "Dockerfile compose requirements/"),
+    Check("packaging", 10, f"{_DEPENDENCIES} tests/packaging"),
+    Check("containers", 10, f"{_DEPENDENCIES} {_CONTAINERS}"),
     Check("wine_full", 20, "orchestration/system windows- tests/platforms"),
 )
 
 
-def choose(changed_lines: Mapping[str, int], turn: int) -> Iterator[Check]:
-    """The first check runs however long it takes."""
-
-    def covered_lines(check: Check) -> int:
-        patterns = [f"*{word}*" for word in check.words.split()]
-        return sum(
-            lines
-            for path, lines in changed_lines.items()
-            if any(fnmatchcase(path, pattern) for pattern in patterns)
-        )
-
-    start = turn % len(CHECKS)
-    first, *others = sorted((*CHECKS[start:], *CHECKS[:start]), key=covered_lines, reverse=True)
-    yield first
-    minutes_left = MINUTES - first.minutes
-    for check in others:
-        if check.minutes <= minutes_left:
-            minutes_left -= check.minutes
-            yield check
+def covering(paths: Sequence[str]) -> list[Check]:
+    """Returns the checks that cover at least one of the paths."""
+    return [
+        check
+        for check in CHECKS
+        if any(fnmatchcase(path, f"*{word}*") for word in check.words.split() for path in paths)
+    ]
 
 
 def _git(*arguments: str) -> str:
     return subprocess.check_output(["git", *arguments], text=True).strip()  # noqa: S603, S607
 
 
-def _changed_lines() -> dict[str, int]:
+def _changed_paths() -> list[str]:
     start_s = int(_git("log", "-1", "--format=%ct")) - 3_600 * CHANGE_HOURS
     base = os.environ.get("CI_BASE") or _git("rev-list", "-1", f"--before=@{start_s}", "HEAD")
-    changes = _git("diff", "--numstat", "--no-renames", base or "HEAD", "HEAD").splitlines()
-    return {
-        path: int(added) + int(removed)
-        for added, removed, path in (change.split("\t") for change in changes)
-        if added.isdecimal()  # it is not for a binary file
-    }
+    if not base:  # in a shallow clone, any file may have changed
+        return _git("ls-files").splitlines()
+    return _git("diff", "--name-only", "--no-renames", base, "HEAD").splitlines()
+
+
+def _description(checks: Sequence[Check]) -> str:
+    if not checks:
+        return "No long check covers this change."
+    minutes = sum(check.minutes for check in checks)
+    heading = f"These long checks cover this change ({minutes} min). Run them with .ci/run NAME..."
+    return "\n".join([heading, *(f"{check.minutes:6} min  {check.name}" for check in checks)])
+
+
+def _output(arguments: Sequence[str]) -> str:
+    match arguments:
+        case []:
+            return _description(covering(_changed_paths()))
+        case ["required"]:
+            checks = covering(_changed_paths())
+            return " ".join(check.name for check in checks if check.name in REQUIRED)
+        case ["all"]:
+            return " ".join(check.name for check in CHECKS)
+        case _:
+            sys.exit(__doc__)
 
 
 if __name__ == "__main__":
-    turn = int(_git("rev-parse", "HEAD")[:6], 16)
-    chosen = CHECKS if sys.argv[1:] == ["all"] else choose(_changed_lines(), turn)
-    print(*(check.name for check in chosen))  # noqa: T201 - its result
+    print(_output(sys.argv[1:]))  # noqa: T201 - its result
