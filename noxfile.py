@@ -36,6 +36,8 @@ SUGGESTED_PYTHON = "3.14"  # the newest on which every feature works
 # Tests of real processes alternate between waiting and computing, so three at a time keep two cores
 # busy. More would cause more CPU contention than some tests tolerate.
 IN_PARALLEL = ("--numprocesses=3", "--dist=worksteal")
+# The extended tests of CI's fixed part wait more than they compute, and their servers are light.
+FIXED_PART_IN_PARALLEL = ("--numprocesses=5", "--dist=worksteal")
 NO_TESTS_COLLECTED = 5  # an exit code of pytest
 
 # Modules that decide without I/O: tests have to cover every branch.
@@ -345,7 +347,8 @@ def tests_full(session: nox.Session) -> None:
     # Arguments may select tests of only one of the two groups, but not of neither.
     if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
         session.error("No test matches the arguments.")
-    for group in ((*IN_PARALLEL, "-m", "not alone"), ("-m", "alone")):
+    in_parallel = FIXED_PART_IN_PARALLEL if "--part=fixed" in session.posargs else IN_PARALLEL
+    for group in ((*in_parallel, "-m", "not alone"), ("-m", "alone")):
         arguments = ("--hypothesis-profile=thorough", *group, *session.posargs)
         run(session, "pytest", *arguments, success_codes=(0, NO_TESTS_COLLECTED))
 

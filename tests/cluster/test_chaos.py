@@ -94,6 +94,7 @@ def test_leaders_that_crash_or_are_partitioned_lose_no_acknowledged_write(tool, 
     tool.assert_nothing_left()
 
 
+@pytest.mark.alone  # both faults must follow an acknowledgment in time
 def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
     """At k=1, whether the leader's data is wiped or its disk is full, and even if followers lag."""
     faults = ("wipe", "full-disk") if sys.platform == "linux" else ("wipe",)

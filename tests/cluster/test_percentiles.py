@@ -117,6 +117,7 @@ def test_built_in_workload(tool, tmp_path, make_cluster, plan):
     assert_stalls(out, plan, printed, silent_among(logs))
 
 
+@pytest.mark.alone  # on a busy machine, the sweep and the witness can disagree on a brief silence
 @with_and_without_stalls(Plan(2, 5, {}), Plan(4, 3, {0: Stall(0.6, 1.2), 2: Stall(1.7, 2.5)}))
 def test_http_user_on_two_processes(tool, tmp_path, make_cluster, plan):
     out = tmp_path / "out"
