@@ -52,6 +52,12 @@ PATHS_OF_PART = {
     ),
 }
 PARTS = ("fixed", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
+# Their tests take a minute or more. Started last, they would leave the other workers idle.
+STARTED_FIRST = (
+    "cluster/drill/test_rehearsal_guide.py",
+    "cluster/test_one_scenario.py",
+    "cluster/test_shop_example.py",
+)
 
 
 @cache
@@ -148,7 +154,7 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         (selected if all(includes(item) for includes in filters) else deselected).append(item)
     config.hook.pytest_deselected(items=deselected)
-    items[:] = selected
+    items[:] = sorted(selected, key=lambda item: not is_in(STARTED_FIRST, item.path))
 
 
 def pytest_sessionfinish(session):
@@ -191,6 +197,12 @@ def require_program():
 def require_root():
     if not hasattr(os, "geteuid") or os.geteuid() != 0:
         pytest.skip("needs root")
+
+
+@pytest.fixture
+def no_charts_in_commands(monkeypatch):
+    """The commands that a test starts get blank charts. Each guide's main test has real ones."""
+    monkeypatch.setattr("tests.without_charts.is_requested", True)
 
 
 @pytest.fixture(autouse=True)

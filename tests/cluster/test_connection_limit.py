@@ -4,6 +4,8 @@ import pytest
 
 from tests.cluster.tool import ROOT, rows_of
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 CHECKOUT = ROOT / "locustfiles" / "checkout"
 # The engine, a rate that needs more connections than its client opens, and the workload.
 # On a busy machine, logins delay the load, so PostgreSQL's pool fills only after many requests.

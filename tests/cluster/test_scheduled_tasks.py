@@ -26,6 +26,8 @@ from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.locust_process import locust_spawner
 from tests.cluster.tool import rows_of, run_folder, wait_rows
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 IMPORTS = "import itertools, time, uuid\nfrom locust import *\n"
 WRITER = """
 class Writer(HttpUser):

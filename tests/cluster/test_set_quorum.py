@@ -20,6 +20,8 @@ from tests.cluster.nodes import wait_until
 from tests.cluster.tool import ROOT, Tool, rows_of, run_folder
 from tests.orchestration.clusters import described
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 SCRIPT = shell.quote(ROOT / "docs/examples/patroni-set-quorum.sh")
 SHORT = ("--trials", "1", "--rate", "20", "--duration", "1", "--warmup", "0.2", "--yes")
 LONG = ("--k", "2", "--rate", "20", "--duration", "100", "--yes")

@@ -11,6 +11,8 @@ from orchestration.system.network import HOST, free_ports
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import ROOT, assert_told, rows_of, run_folder
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 # It connects once at startup, as a migration does. What a request does depends on its mode.
 APPLICATION = """
 import http.server, os, sys

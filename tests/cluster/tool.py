@@ -7,7 +7,6 @@ import json
 import secrets
 import signal
 import subprocess
-import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import psutil
 
 from tests.cluster.nodes import clean_environment, wait_until
+from tests.without_charts import command_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -43,7 +43,7 @@ class Tool:
         )
 
     def command(self, *arguments: str | Path) -> list[str]:
-        return [sys.executable, "-m", "orchestration", *map(str, arguments)]
+        return command_line(*arguments)
 
     def run(
         self, *arguments: str | Path, folder: Path | None = None, **environment: str

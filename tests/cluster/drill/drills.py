@@ -8,6 +8,8 @@ import sys
 import time
 from contextlib import contextmanager
 
+from tests.without_charts import command_line
+
 TIMEOUT_S = 90.0
 
 
@@ -34,17 +36,13 @@ class Drill:
         }
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
-                [*self._command("drill", *arguments), "--yes", "--out", str(self.out)],
+                [*command_line("drill", *arguments), "--yes", "--out", str(self.out)],
                 env=self.variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 creationflags=getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0),
             )
-
-    @staticmethod
-    def _command(*arguments):
-        return [sys.executable, "-m", "orchestration", *map(str, arguments)]
 
     @property
     def output(self):
@@ -101,7 +99,7 @@ class Drill:
     def run_later(self, *arguments):
         """Runs another command with the same state folder."""
         return subprocess.run(
-            self._command(*arguments),
+            command_line(*arguments),
             env=self.variables,
             stdin=subprocess.DEVNULL,
             capture_output=True,

@@ -111,6 +111,7 @@ def test_default_pool_outlasts_the_database(fail_over, tmp_path):
     assert json.loads((copy / "summary.json").read_bytes()) == summary
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_checking_pool_fails_only_during_the_outage(fail_over):
     shop, drill = fail_over("checking", "--require", "app_downtime<2m")
     assert drill.wait() == 0
@@ -121,6 +122,7 @@ def test_checking_pool_fails_only_during_the_outage(fail_over):
     assert 0 < orders_of(drill)["errors_until_s"] < outages[-1]["end_s"] - outages[0]["start_s"] + 2
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_retrying_application_is_down_without_an_error(fail_over):
     shop, drill = fail_over("retrying", "--require", "app_errors=0 and app_downtime<1s")
     assert drill.wait() == 99
@@ -146,6 +148,7 @@ def with_task(body):
     return f"{LOCUSTFILE}\n    @task(3)\n    def other(self):\n{textwrap.indent(body, ' ' * 8)}"
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_errors_with_status_200_are_seen_only_with_the_guides_check(fail_over):
     guide = (ROOT / "docs/guides/drills.md").read_text("utf-8")
     check = guide.partition("```python\n")[2].partition("```")[0]
@@ -161,6 +164,7 @@ def test_errors_with_status_200_are_seen_only_with_the_guides_check(fail_over):
 
 
 @pytest.mark.parametrize("user", ["HttpUser", "FastHttpUser"])
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_redirect_to_the_login_page_does_not_pass(fail_over, user):
     _, drill = fail_over("redirecting", "--timeout", 12, users=LOCUSTFILE.replace("HttpUser", user))
     assert drill.wait() == 2
@@ -173,6 +177,7 @@ def test_redirect_to_the_login_page_does_not_pass(fail_over, user):
     }
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_users_that_stop_are_reported_and_leave_the_database_measured(fail_over):
     task = with_task('if not self.client.post("/pay").ok:\n    raise StopUser')
     _, drill = fail_over("stuck", users=f"from locust.exception import StopUser\n{task}")
@@ -198,6 +203,7 @@ def test_failure_of_a_standby_passes_with_users_that_start_gradually(start, serv
 
 
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGKILL"])
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_locust_ends_with_the_drill(start, name):
     _, drill = start("checking")
     locust = locust_of(drill)

@@ -10,6 +10,8 @@ from tests.cluster.drill.drills import running_drill
 from tests.cluster.drill.stock_postgres import Forwarder, running_chain
 from tests.orchestration.engines.runbooks.stock import SECRET
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 
 @pytest.fixture
 def stack():

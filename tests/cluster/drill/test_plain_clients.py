@@ -10,7 +10,10 @@ from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.history import attempts, wait_for_writes_on
 from tests.cluster.drill.stock_postgres import running_chain
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="sends signals to servers")
+pytestmark = [
+    pytest.mark.skipif(sys.platform == "win32", reason="sends signals to servers"),
+    pytest.mark.usefixtures("no_charts_in_commands"),
+]
 
 GENEROUS = ("--require", "rto<5m")
 

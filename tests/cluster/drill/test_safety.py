@@ -19,6 +19,8 @@ from tests.cluster.drill.in_process import latest_summary, quorumeter  # noqa: F
 from tests.cluster.nodes import build_cluster
 from tests.orchestration.clusters import described
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 # ruff: noqa: F811 - pytest passes the imported fixture
 
 SECRET = "hush-4711-hush"

@@ -54,6 +54,8 @@ from tests.orchestration.engines.owners import (
 )
 from tests.orchestration.requests import sweep_request
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 SECRET = "their-own-secret"
 FOLLOWERS = 2
 # Starts to use the deployment, and is killed in the midst of it.

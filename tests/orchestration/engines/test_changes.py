@@ -31,7 +31,7 @@ from tests.docs.pages import ROOT
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines import owners
 
-pytestmark = pytest.mark.extended
+pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("no_charts_in_commands")]
 on_postgres = pytest.mark.engines("postgres")
 NAMES = "synchronous_standby_names"
 KILLED = """

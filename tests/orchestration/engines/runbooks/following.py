@@ -11,6 +11,7 @@ from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import Memo
 from tests.orchestration.engines.runbooks.sites import SITES, shell
 from tests.orchestration.engines.runbooks.stock import blocked, frozen
+from tests.without_charts import command_line
 
 SHORT = ("--trials", "2", "--duration", "1s", "--warmup", "0s", "--rate", "30")
 NO_FAULT = ("--yes", "--trigger", "true", "--expect", "no-failover", "--settle", "1s")
@@ -23,7 +24,7 @@ class Owner:
 
     def run(self, *arguments):
         done = subprocess.run(
-            [sys.executable, "-m", "orchestration", *arguments],
+            command_line(*arguments),
             cwd=self.folder,
             env={**os.environ, "COLUMNS": "1000", **self.site.variables},
             stdin=subprocess.DEVNULL,

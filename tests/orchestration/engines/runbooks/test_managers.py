@@ -13,6 +13,8 @@ from orchestration.engines.interface.runbook import Policy, Runbook, Step, runbo
 from tests.orchestration.engines.runbooks.following import check_memo
 from tests.orchestration.engines.runbooks.sites import SITES
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 SIZES = [(1, 1), (1, 2), (2, 2), (2, 4)]
 
 
