@@ -3,6 +3,7 @@
 import json
 import signal
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -71,7 +72,7 @@ def test_a_resumed_sweep_starts_the_application_on_each_cluster(tool, require_se
     tool.assert_nothing_left()
     folder = run_folder(out)
     custom = json.loads((folder / "manifest.json").read_text())["scenario"]["custom"]
-    assert (f"--app={custom['app']}", custom["app_folder"]) == (command[1], str(ROOT))
+    assert (f"--app={custom['app']}", custom["app_folder"]) == (command[1], str(Path.cwd()))
     assert "Pass --yes" in tool.run("sweep", "--resume", folder).stderr
     assert_told(tool.run("sweep", "--resume", folder, "--yes").returncode, out)
     assert [row["samples"] > 0 for row in rows_of(out)] == [True, True]
