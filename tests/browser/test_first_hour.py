@@ -406,9 +406,10 @@ def test_sweep_counts_requests_names_failures_and_links_to_locust(
     assert max(map(len, lines)) <= 80
     assert "latency" in " ".join(lines[:3])
     heading = next(number for number, line in enumerate(lines) if " failed " in line)
-    names = lines[heading].replace(" (ms)", "").split()
+    # A heading on two lines has only its unit on this one.
+    names = re.sub(r"(?<=\w) \(ms\)", "", lines[heading]).split()
     for row, line in zip(rows, lines[heading + 2 :], strict=False):
-        shown = dict(zip(names, line.split(), strict=False))
+        shown = dict(zip(names, line.split(), strict=True))
         failed = row["errors"]["http_404"]
         assert (int(shown["requests"]), int(shown["failed"])) == (row["samples"] + failed, failed)
         assert float(shown["max"].rstrip("*^?")) == pytest.approx(

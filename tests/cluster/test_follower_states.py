@@ -71,9 +71,13 @@ def test_each_state_is_reported_in_each_place(tool, troubled, client, tmp_path):
     summary = json.loads((tmp_path / "perf_summary.json").read_bytes())
     assert [*map(state_of, summary["parity"])] == states
     assert summary["parity"][3]["description"] == f"stayed behind the leader {behind}"
-    assert summary["skipped_quorums"] == [4]
+    assert (summary["skipped_quorums"], summary["verdict"]) == ([4], "violated")
+    final_counts = [check["count"] for check in summary["results"][0]["keys_after_waiting"]]
+    assert final_counts == [0, 1, 0, 3, None]
     assert rows_of(tmp_path)[0]["parity"]["key_count"] == 3
 
+    # The keys were removed, but the partitioned follower still lacks their log entries.
+    assert re.search(rf"{partitioned} +behind +no key differs", tool.run("parity").stdout)
     for key in keys:
         client.put(f"{leader}/kv/{key}", json={"value": "new"}).raise_for_status()
     done = tool.run("parity", "--json")

@@ -31,6 +31,8 @@ REPLICA_NOTES: Final = frozenset(
 )
 # The usual remedies of these reasons are guesses, which give way to that of the measured cause.
 GUESSED: Final = (Code.CPU_CONTENTION, Code.BACKLOG, Code.LAG_SHARE, Code.GENERATOR_CPU)
+# A read that takes more than this share of the longest catch-up time misses many stale copies.
+LATE_SHARE: Final = 0.25
 DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
 HARMLESS: Final = Caution(
     "CPU contention or lag made these values too high. The added latency is still valid.",
@@ -199,6 +201,17 @@ def _slow_catch_up(configurations: Sequence[Configuration]) -> Iterator[Caution]
         )
 
 
+def _late_read(run: Run) -> Iterator[Caution]:
+    read_ms = max((row.last_write.after_ms for row in run.rows if row.last_write), default=0.0)
+    catch_up_ms = max((row.catch_up_ms or 0.0 for row in run.rows), default=0.0)
+    if catch_up_ms and read_ms > LATE_SHARE * catch_up_ms:
+        yield Caution(
+            "Followers were catching up while they were read, so more copies may have differed "
+            "right after the last write.",
+            "Use a longer --delay.",
+        )
+
+
 def _conditions(
     run: Run, configurations: Sequence[Configuration], summary: Summary
 ) -> Iterator[Caution]:
@@ -208,6 +221,7 @@ def _conditions(
     yield from map(Caution, wording.server_warnings(run))
     yield from _incidents(run, configurations)
     yield from _slow_catch_up(configurations)
+    yield from _late_read(run)
     yield from mix_warnings(run)
     if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):
         trials = count(sum(bool(row.own_exit_code) for row in run.rows), "trial")

@@ -192,7 +192,7 @@ def _draw_series(
     for configuration, shown in points:
         height = min(shown.value, top)
         shape = "^" if shown.value > top else marker
-        style = point_style(shown, colour) | {"ms": 7 if values else 4}
+        style = point_style(shown, colour) | ({"ms": 7} if values else {"ms": 4, "zorder": 2})
         axes.plot(configuration.k, height, shape, clip_on=False, **style)
         if not values:
             continue

@@ -76,6 +76,8 @@ def perf_summary(run: Run, summary: Summary) -> dict[str, Any]:
     return {
         "leader_url": run.manifest.leader_url,
         "results": [_perf_result(run, configuration) for configuration in summary.configurations],
+        "status": summary.status,
+        "verdict": summary.verdict,
         "skipped_quorums": [*run.manifest.skipped_quorums],
         "parity": [_perf_parity(run, worst_check(of_follower)) for of_follower in checks.values()],
         "plot": CHART_FILE,
@@ -104,9 +106,12 @@ def _perf_result(run: Run, configuration: Configuration) -> dict[str, Any]:
 
 def _differing_keys(parity: Parity) -> list[dict[str, Any]]:
     return [
-        {"url": check.url, "count": check.differing_keys or 0, "keys": [*check.named_keys]}
+        {
+            "url": check.url,
+            "count": 0 if check.status == "match" else check.differing_keys,
+            "keys": [*check.named_keys],
+        }
         for check in parity.replicas
-        if check.was_read
     ]
 
 

@@ -22,9 +22,16 @@ from orchestration.engines.kv.client import (
     newest_leader,
 )
 from orchestration.engines.kv.cluster import KvCluster
+from orchestration.engines.kv.digests import lagging
 from orchestration.engines.kv.original import ANY_DELAYS, PLAIN_KEY, QUORUM, NodeDelays, Original
 from orchestration.engines.kv.record import QUESTION_KEY, RECORD_KEY, RecordKey
-from orchestration.errors import ClusterError, TooFewFollowersError, UsageError
+from orchestration.errors import (
+    ClusterError,
+    NotNowError,
+    OutcomeUnknownError,
+    TooFewFollowersError,
+    UsageError,
+)
 from orchestration.system import network
 from orchestration.text import count
 
@@ -165,8 +172,18 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         # Only the live page may block writes, which it does on purpose.
         if self.context.planned_quorums:
             self._wait_for_followers(k)
-        with self.changing({QUORUM: str(k)}):
-            super().set_quorum(k)
+        try:
+            with self.changing({QUORUM: str(k)}):
+                super().set_quorum(k)
+        except (NotNowError, OutcomeUnknownError) as problem:
+            # The record is a write too, which the k of the last trial can block.
+            reasons = lagging(self._control.positions(self._leader_url))
+            if not (reasons and self.context.planned_quorums):
+                raise
+            causes = "; ".join(f"{url} {reason}" for url, reason in reasons.items())
+            raise ClusterError(
+                f"Cannot set k={k}, because writes are blocked: {causes}. Start the command again."
+            ) from problem
 
     def _wait_for_followers(self, k: int) -> None:
         """A partitioned follower counts as connected for some seconds, so its position decides."""

@@ -21,7 +21,7 @@ from orchestration.engines.interface.replica_check import (
     nothing_compared,
     wait_until_settled,
 )
-from orchestration.engines.kv.client import Digest, Link, NodeClient, Positions
+from orchestration.engines.kv.client import Digest, NodeClient, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
 
@@ -164,8 +164,7 @@ def check_parity(
         has_digests = _has_digests(replicas)
     except ClusterError as problem:
         return nothing_compared(follower_urls, problem)
-    late = {link.url: link for link in positions.links if link.url in lagging(positions)}
-
+    late = lagging(positions)
     uncommitted = positions.last_seq - positions.stable_seq
 
     def compare_one(known_url: str, url: str) -> ReplicaParity:
@@ -179,7 +178,13 @@ def check_parity(
             check = _compare_digests(replicas, known_url, url, is_late=known_url in late)
         else:
             check = _compare_values(replicas, known_url, url)
-        return _of_late_follower(check, late[known_url], positions) if known_url in late else check
+        if known_url not in late:
+            return check
+        # The leader's position for a follower is outdated once their connection has ended.
+        is_behind = known_url not in disconnected or (
+            has_digests and replicas.digest(known_url, url).max_seq < positions.last_seq
+        )
+        return _of_late_follower(check, late[known_url], is_behind=is_behind)
 
     if has_digests:
         keys = replicas.leader_digest().keys
@@ -194,15 +199,15 @@ def check_parity(
     return Parity.of(checks, key_count)
 
 
-def _of_late_follower(check: ReplicaParity, link: Link, positions: Positions) -> ReplicaParity:
+def _of_late_follower(check: ReplicaParity, reason: str, *, is_behind: bool) -> ReplicaParity:
     """Equal data is no match either, while a follower lacks entries or cannot receive any."""
     if check.status != "match":
         return as_behind(check)
     return replace(
         check,
         status="error",
-        cause="behind" if link.is_connected else "unreachable",
-        detail=f"no key differs, but it {lagging(positions)[link.url]}",
+        cause="behind" if is_behind else "unreachable",
+        detail=f"no key differs, but it {reason}",
         differing_keys=0,
     )
 

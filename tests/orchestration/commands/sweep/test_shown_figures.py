@@ -104,3 +104,10 @@ def test_chart_says_that_a_follower_and_a_k_are_missing(make_run):
     texts = " ".join(text.get_text() for text in draw_quorums(run, summarise(run)).texts)
     expected = "1 of 5 followers stayed behind or could not be reached. The run skipped k=5."
     assert expected in texts.replace("\n", " ")
+
+
+@pytest.mark.parametrize(("after_ms", "is_late"), [(5, False), (40, True)])
+def test_stale_copies_that_were_read_too_late_get_a_warning(make_run, after_ms, is_late):
+    last_write = {"parity": {"status": "match"}, "after_ms": after_ms}
+    run = make_run([trial(1, catch_up_ms=67.0, last_write=last_write)])
+    assert ("while they were read" in printed(document(run, summarise(run)), 80)) == is_late

@@ -428,3 +428,20 @@ def test_followers_in_containers_are_read_through_the_leader():
     cluster.start()
     assert cluster.read_all_nodes()[:2] == ({"theirs": "1"}, {"http://inner-f1": {"old": "1"}})
     cluster.stop()
+
+
+def test_follower_that_blocks_a_change_of_k_is_named():
+    class Blocking(FakeNodes):
+        def answer(self, request):
+            if request.method == "PUT" and self.disconnected:
+                return httpx.Response(504, json={})
+            return super().answer(request)
+
+    nodes = Blocking()
+    cluster = attached(LEADER, nodes.control(), planned_quorums=(1, 2))
+    cluster.start()
+    nodes.disconnected = {"f2"}
+    with pytest.raises(ClusterError, match="blocked: http://inner-f2 is not connected"):
+        cluster.set_quorum(1)
+    nodes.disconnected = set()
+    cluster.stop()
