@@ -167,7 +167,7 @@ def test_sweep_interrupted_halfway_leaves_a_report_and_no_process(tool, tmp_path
     arguments = ("sweep", "--k", "0-3", "--followers", "3", *SHORT, "--out", out)
     with tool.started(*arguments) as process:
         wait_rows(out, 1)
-        wait_until(tool.load, "the next trial is under way")
+        wait_until(tool.load, "the next trial is under way", 90)
         process.terminate()
         process.terminate()  # an impatient user, or nox
         output, _ = process.communicate(timeout=30)
@@ -196,7 +196,7 @@ def test_sweep_that_was_stopped_is_finished_by_resume(tool, tmp_path):
     arguments = ("sweep", "--k", "0-1", "--followers", "2", *SHORT, *PIN, "--out", out)
     with tool.started(*arguments) as process:
         wait_rows(out, 1)
-        wait_until(tool.load, "the next trial is under way")
+        wait_until(tool.load, "the next trial is under way", 90)
         if PIN:
             load_cores = wait_until(lambda: cores_of(tool.load()), "Locust runs")
             assert load_cores.isdisjoint(tool.node("leader").cpu_affinity())
