@@ -47,3 +47,5 @@ def test_readme_has_the_distance_of_the_default_sweep_from_theory():
     cells = json.loads((example.DEFAULT_SWEEP / "summary.json").read_text("utf-8"))["cells"]
     furthest_ms = max(abs(cell["residual_ms"]["mean"]) for cell in cells)
     assert f"within {furthest_ms:.1f} ms" in example.README.read_text("utf-8")
+    errors_ms = [abs(cell["catch_up_ms"]["value"] - cell["theory_catch_up_ms"]) for cell in cells]
+    assert f"catch-up time is within {max(errors_ms):.1f} ms" in example.README.read_text("utf-8")
