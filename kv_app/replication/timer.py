@@ -13,11 +13,15 @@ import os
 import sys
 import time
 from collections.abc import Callable
-from functools import cache
 from typing import Protocol
 
 NS_PER_S = 1_000_000_000
 NS_PER_MS = 1_000_000
+# Arguments of Windows' SetProcessInformation. The last is a PROCESS_POWER_THROTTLING_STATE of
+# version 1, which selects IGNORE_TIMER_RESOLUTION (4) and turns it off.
+_THIS_PROCESS = ctypes.c_void_p(-1)
+_POWER_THROTTLING = 4
+_KEEP_TIMERS = (ctypes.c_uint32 * 3)(1, 4, 0)
 
 
 class Timer(Protocol):
@@ -36,11 +40,15 @@ class Timer(Protocol):
         """Stops the timer, which then no longer calls back."""
 
 
-@cache
-def _ask_for_short_ticks() -> None:
+def ask_for_short_ticks() -> None:
     """Asks Windows to end waits every 1 ms for this process, instead of every 15.6 ms."""
     if sys.platform == "win32":
         ctypes.WinDLL("winmm").timeBeginPeriod(1)
+        # Windows 11 may ignore that for a process without a visible window, unless it opts out.
+        with contextlib.suppress(AttributeError):  # older versions lack the function
+            ctypes.WinDLL("kernel32").SetProcessInformation(
+                _THIS_PROCESS, _POWER_THROTTLING, _KEEP_TIMERS, ctypes.sizeof(_KEEP_TIMERS)
+            )
 
 
 class LoopTimer:
@@ -59,7 +67,6 @@ class LoopTimer:
     _LONGEST_STEP_MS = 10
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_due: Callable[[], None]) -> None:
-        _ask_for_short_ticks()
         self._loop = loop
         self._on_due = on_due
         self._handle: asyncio.TimerHandle | None = None

@@ -22,6 +22,7 @@ from kv_app.errors import (
     StoreError,
     UnauthorizedError,
 )
+from kv_app.replication.timer import ask_for_short_ticks
 from kv_app.roles.node import Node
 from kv_app.server.direct_calls import DirectCalls
 from kv_app.settings import Settings
@@ -170,6 +171,7 @@ def create_app(
 
     @contextlib.asynccontextmanager
     async def lifespan(_: FastAPI) -> AsyncIterator[None]:
+        ask_for_short_ticks()
         try:
             node.start()
         except StorageError as error:

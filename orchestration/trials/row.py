@@ -33,7 +33,7 @@ from orchestration.trials.watch import Observations
 
 T = TypeVar("T")
 
-# The timers of the generator's event loop count in milliseconds: up to one is no lag.
+# An event loop rounds its timeouts up to whole milliseconds, so up to one is not lag.
 LOOP_TIMER_MS = 1.0
 # Fields of a `TrialRow` that are filled in when it is read, and those that are stored only if set.
 _UNSTORED = ("engine_settings", "is_of_first_version", "is_derived")

@@ -46,6 +46,7 @@ from orchestration.load.integration.locust_stats import (
     update_locust_stats,
 )
 from orchestration.load.integration.options import FORM_FIELDS, OLD_WORDS, add_options, plan_from
+from orchestration.load.integration.process import prepare_process
 from orchestration.load.integration.source_lines import location
 from orchestration.load.integration.web_guard import (
     hidden_fields,
@@ -150,6 +151,7 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
     runner, options = environment.runner, environment.parsed_options
     if runner is None:
         return
+    prepare_process()
     user_folders.restore()
     if _state(environment).coordinator.is_worker:
         return

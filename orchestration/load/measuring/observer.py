@@ -11,7 +11,8 @@ import math
 import re
 import time
 from dataclasses import replace
-from functools import lru_cache, wraps
+from functools import cache, lru_cache, wraps
+from statistics import median_low
 from typing import TYPE_CHECKING, Any
 
 import gevent
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
 # How often the observer wakes up. How late it does so is the lag of the event loop.
 PROBE_NS = 10 * NS_PER_MS
+IDLE_PROBES = 7
 FIRST_HTTP_ERROR = 400
 # The start, the method and the name of each HTTP request in flight, by the greenlet that sends it.
 in_flight: dict[Greenlet, tuple[int, str, object]] = {}
@@ -80,6 +82,22 @@ def error_code(exception: object, response: object) -> str:
     if isinstance(exception, CatchResponseError) or not isinstance(exception, BaseException):
         return "failed_check"
     return type(exception).__name__
+
+
+@cache
+def idle_lateness_ns() -> int:
+    """How late a timer fires in an idle process, such as 2.5 ms on macOS.
+
+    That is not lag, because a response wakes the event loop at once.
+    """
+    return max(median_low(_probe_ns() for _ in range(IDLE_PROBES)), 0)
+
+
+def _probe_ns() -> int:
+    """Sleeps, and returns how late the sleep ended."""
+    due_ns = now_ns() + PROBE_NS
+    gevent.sleep(PROBE_NS / NS_PER_S)
+    return now_ns() - due_ns
 
 
 class Observer:
@@ -166,10 +184,10 @@ class Observer:
             if len(self._users) < self.users_needed and now_ns() < self._end_ns:
                 self.users_missing = self.users_needed - len(self._users)
                 break
-            due_ns = now_ns() + PROBE_NS
-            gevent.sleep(PROBE_NS / NS_PER_S)
-            if self._window_start_ns <= due_ns < self._end_ns:
-                self._lag.add(max(now_ns() - due_ns, 0))
+            is_in_window = self._window_start_ns <= now_ns() + PROBE_NS < self._end_ns
+            lateness_ns = _probe_ns()
+            if is_in_window:
+                self._lag.add(max(lateness_ns - idle_lateness_ns(), 0))
             if now_ns() >= next_tick_ns:
                 next_tick_ns += NS_PER_S
                 self._end_second()

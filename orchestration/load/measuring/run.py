@@ -33,7 +33,6 @@ from orchestration.load.sending.client import (
     Exchange,
     Leader,
     now_ns,
-    reduce_wakeup_latency,
 )
 
 if TYPE_CHECKING:
@@ -168,7 +167,6 @@ class _Measurement:
     """The part of a run that begins with the first user."""
 
     def __init__(self, run: Run, start_ns: int, on_requests: OnRequests | None) -> None:
-        reduce_wakeup_latency()
         plan, share = run.plan, run.share
         self._run, self._client = run, run.client
         self._start_ns = start_ns

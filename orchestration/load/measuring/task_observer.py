@@ -16,7 +16,6 @@ from orchestration.load.sending.client import (
     Exchange,
     Request,
     now_ns,
-    reduce_wakeup_latency,
 )
 
 if TYPE_CHECKING:
@@ -39,7 +38,6 @@ class TaskObserver(Observer):
     """
 
     def __init__(self, schedule: TaskSchedule, *arguments: Any) -> None:
-        reduce_wakeup_latency()
         super().__init__(*arguments)
         self._schedule = schedule
         self._overload_errors = 0

@@ -10,6 +10,7 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
 
@@ -180,6 +181,11 @@ _SET_SCHEDULING: Final = {"x86_64": 314, "aarch64": 274, "riscv64": 274}
 _SCHEDULING: Final = struct.Struct("IIQiIQQQ")
 # The shortest time slice that Linux allows.
 SLICE_NS: Final = 100_000
+# Arguments of Windows' SetProcessInformation. The last is a PROCESS_POWER_THROTTLING_STATE of
+# version 1, which selects IGNORE_TIMER_RESOLUTION (4) and turns it off.
+_THIS_PROCESS = ctypes.c_void_p(-1)
+_POWER_THROTTLING = 4
+_KEEP_TIMERS = (ctypes.c_uint32 * 3)(1, 4, 0)
 
 
 now_ns: Final = time.perf_counter_ns
@@ -208,6 +214,11 @@ def reduce_wakeup_latency() -> None:
     """
     if sys.platform == "win32":
         ctypes.WinDLL("winmm").timeBeginPeriod(1)
+        # Windows 11 may ignore that for a process without a visible window, unless it opts out.
+        with suppress(AttributeError):  # older versions lack the function
+            ctypes.WinDLL("kernel32").SetProcessInformation(
+                _THIS_PROCESS, _POWER_THROTTLING, _KEEP_TIMERS, ctypes.sizeof(_KEEP_TIMERS)
+            )
         return
     try:
         _TIMER_SLACK.write_text("1", encoding="ascii")

@@ -246,7 +246,7 @@ def test_delays_are_right_on_average_where_waits_end_with_a_tick(monkeypatch):
     monkeypatch.setattr(timer, "ctypes", SimpleNamespace(WinDLL=lambda _: winmm))
     monkeypatch.setattr(timer, "sys", SimpleNamespace(platform="win32"))
     monkeypatch.setattr(timer, "time", SimpleNamespace(perf_counter_ns=lambda: clock.now_ns))
-    timer._ask_for_short_ticks.cache_clear()
+    timer.ask_for_short_ticks()
     due_ns = {}
 
     async def check():
