@@ -455,7 +455,7 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 
 WITHOUT_DIFFERENCE = {
     "none": "{step} has no measurable effect on median latency",
-    "noisy": "the trials are too noisy to tell what {step} adds",
+    "noisy": "what {step} adds is inconclusive",
     "untested": "there are too few valid trials to tell what {step} adds",
 }
 NOT_SIGNIFICANT = "\N{ALMOST EQUAL TO}"
@@ -469,7 +469,9 @@ def sentence(comparison: EngineComparison) -> str:
     added: dict[str, dict[str, Configuration]] = {}
     without: dict[str, list[str]] = {}
     for name, configuration in _first_steps(comparison.measured).items():
-        cost, effect = configuration.cost_ms, latency_effect(configuration, "p50")
+        cost = configuration.cost_ms
+        is_valid = "p50" in valid_among(configuration.added_ms)
+        effect = latency_effect(configuration, "p50") if is_valid else "untested"
         step = f"raising k from {cost.against} to {configuration.k}" if cost else "k"
         if effect in WITHOUT_DIFFERENCE:
             without.setdefault(WITHOUT_DIFFERENCE[effect].format(step=step), []).append(name)
@@ -588,7 +590,7 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
         ],
         details=[
             Prose(
-                heading="Missing or doubtful results",
+                heading="Missing or inconclusive results",
                 paragraphs=[
                     f"{result.engine}, k={result.configuration.k}: {note}"
                     for result in measured
@@ -682,7 +684,7 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
     with report_charts.style():
         figure = report_charts.new_figure(
             CHART_TITLE,
-            f"Doubtful bars are hollow, and may be cut off.{derived}",
+            f"Marked bars are hollow, and may be cut off.{derived}",
             footnote,
             report_charts.MAIN_SIZE_INCHES,
         )

@@ -6,7 +6,7 @@ from dataclasses import replace
 from orchestration.analysis.stats import estimate
 from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import latency_figure
-from orchestration.findings.validity import is_upper_bound, model_of
+from orchestration.findings.validity import is_at_most_slowed, model_of
 from orchestration.runs.records import TrialRow
 from orchestration.trials.audit import FOREIGN_SHARE
 
@@ -19,7 +19,9 @@ def catch_up_figure(trials: Sequence[TrialRow]) -> Figure | None:
         return None
     mean = estimate(times_ms).not_below(0.0)
     # A busy machine has added at most the whole latency, which at k=0 is tiny beside the links.
-    is_unaffected = is_upper_bound(trials, "mean") and latency.value <= FOREIGN_SHARE * mean.value
+    is_unaffected = (
+        is_at_most_slowed(trials, "mean") and latency.value <= FOREIGN_SHARE * mean.value
+    )
     if latency.is_valid or is_unaffected or not mean.value:
         return Figure(mean.value, mean.interval, origin=latency.origin)
     return Figure(mean.value, None, latency.mark, latency.reasons, latency.origin)

@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple
 
 from orchestration.engines.interface.registry import known
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.runs.reasons import Code
+from orchestration.findings.full_machine import is_full
 from orchestration.runs.records import TrialRow
-from orchestration.trials.audit import ACCOUNTED_SHARE, FOREIGN_SHARE
+from orchestration.trials.audit import FOREIGN_SHARE
+from orchestration.trials.delivery import was_delivered
 
 # Below this use of a core, the load generator was delayed by something other than its own work.
 IDLE_GENERATOR_SHARE: Final = 0.5
-BUSY_SHARE: Final = 0.5
 # Less than this share of the cores may be the relay, the tool itself, or the system's rounding.
 OTHER_PROGRAMS_SHARE: Final = 0.35
 SHORTEST_DELAYS_MS: Final = (5, 10, 20, 40)
@@ -44,15 +44,6 @@ def cores_used(row: TrialRow) -> float:
     return request_us * completed / row.measured_s / 1e6 if row.measured_s else 0.0
 
 
-def has_fallen_behind(row: TrialRow) -> bool:
-    """Whether a trial missed its rate. A lagging load generator hides that in the status."""
-    if row.status == "saturated" or row.cause.code == Code.CONNECTION_LIMIT:
-        return True
-    if row.rate is None or row.achieved_rate is None or row.offered_rate is None:
-        return False
-    return row.status != "ok" and row.achieved_rate < ACCOUNTED_SHARE * row.offered_rate
-
-
 def has_timed_out(row: TrialRow) -> bool:
     """Whether most errors were timeouts while other requests succeeded, as in an overload."""
     timeouts = sum(errors for code, errors in row.errors.items() if code.endswith("timeout"))
@@ -65,12 +56,10 @@ def is_generator_busy(row: TrialRow) -> bool:
 
 def is_load_too_high(rows: Sequence[TrialRow], cores: float) -> bool:
     """Whether requests got in each other's way, so that fewer of them would be less distorted."""
-    if any(row.users or has_fallen_behind(row) or is_generator_busy(row) for row in rows):
+    if any(row.users or not was_delivered([row]) or is_generator_busy(row) for row in rows):
         return True
     # The nodes' own CPU time is unknown if they run in containers, say.
-    if all(
-        row.machine.store_cpu_us is None and (row.machine.busy or 0.0) > BUSY_SHARE for row in rows
-    ):
+    if all(row.machine.store_cpu_us is None and is_full(row.machine.busy) for row in rows):
         return True
     return fmean(map(cores_used, rows)) > FOREIGN_SHARE * cores
 

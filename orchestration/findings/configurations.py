@@ -255,8 +255,11 @@ def valid_among(figures: Mapping[str, Figure]) -> dict[str, Figure]:
 
 def latency_effect(result: Configuration | Operation, statistic: str) -> stats.Effect:
     """Return the effect of k on a statistic."""
-    if (added := valid_among(result.added_ms).get(statistic)) is None:
+    added = result.added_ms.get(statistic)
+    if added is None or not added.is_conclusive:
         return "untested"
+    if not added.is_valid:
+        return "higher"
     total = valid_among(result.shown_ms).get(statistic, added)
     base_ms = total.value - added.value
     negligible_ms = max(base_ms * stats.NEGLIGIBLE_PERCENT / 100, stats.NEGLIGIBLE_MS)

@@ -36,6 +36,10 @@ class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
         origin: absent if it was measured. A quick sweep has ``derived`` values.
         is_growing: whether the cluster was saturated, so that a longer trial would give any higher
             latency.
+        within: where the value would lie on an idle machine: its 95% confidence interval, widened
+            by what CPU contention and lag may have changed. It is absent if that adds nothing to a
+            valid value, or if a marked one has no such bounds.
+        is_single_trial: whether a marked value had no confidence interval to widen.
     """
 
     value: float
@@ -44,26 +48,46 @@ class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
     reasons: Sequence[Reason] = ()
     origin: Origin = "measured"
     is_growing: bool = False
+    within: tuple[float, float] | None = None
+    is_single_trial: bool = False
 
     @property
     def is_valid(self) -> bool:
         return not self.mark
 
     @property
+    def is_bounded(self) -> bool:
+        return self.is_valid or self.within is not None
+
+    @property
+    def has_interval(self) -> bool:
+        """Whether there are bounds, and they cover the noise between trials."""
+        if self.is_valid:
+            return self.ci95 is not None
+        return self.is_bounded and not self.is_single_trial
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether a difference is valid, or is an increase in spite of its mark."""
+        return self.is_valid or (self.is_bounded and self.bounds.least > 0)
+
+    @property
     def bounds(self) -> Interval:
-        """Where the true value lies. A valid value without an interval counts as exact."""
+        """Where the true value lies. Each doubt moves one end, or removes it."""
+        if self.within:
+            return Interval(*self.within)
         if self.is_valid:
             ends = self.value, *(self.ci95 or ())
             return Interval(min(ends), max(ends))
         return Interval(self.value if self.mark == TOO_LOW else 0.0)
 
     def check(self, is_met_by: Callable[[float], bool]) -> ThresholdStatus:
-        """Test a limit. A marked value never passes, but a lower bound can breach it."""
+        """Test a limit, which is decided if it lies outside the bounds. A pass requires both."""
         bounds = Interval(math.inf) if self.is_growing else self.bounds
         result = compare_with_limit(bounds, is_met_by)
-        if self.is_valid:
-            return "unclear" if result == "unknown" else result
-        return "breached" if result == "breached" else "unknown"
+        if not self.is_bounded and result == "passed":
+            return "unknown"
+        return "unclear" if result == "unknown" and self.is_valid else result
 
     def text(self, decimals: int, *, sign: bool = False, margin: bool = False) -> str:
         """Return "3.4", "3.4*" or "~3.4", and with `margin` "3.4 ±0.2" or "3.4 (0.0 to 9.1)"."""

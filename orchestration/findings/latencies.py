@@ -1,17 +1,22 @@
 """The figures of a configuration's latency, and of what it adds to that of a baseline."""
 
 from collections.abc import Sequence
+from statistics import fmean
 from typing import Final
 
 from msgspec.structs import replace
 
-from orchestration.analysis.stats import STATISTICS, samples_for
+from orchestration.analysis.stats import STATISTICS, Estimate, samples_for
+from orchestration.findings.distortion import possible_distortion_ms
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure, Origin
 from orchestration.findings.pooled import added, pooled
 from orchestration.findings.validity import (
+    Refusal,
     generator_part_ms,
     has_enough_samples,
+    is_at_most_slowed,
     is_upper_bound,
+    many_errors_of,
     refusal,
     samples_of,
     worst_status,
@@ -19,6 +24,7 @@ from orchestration.findings.validity import (
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import TrialRow
 from orchestration.trials.audit import FOREIGN_SHARE
+from orchestration.trials.delivery import unmeasured_lag_ms
 
 _UNDERSTATING: Final = frozenset({Code.MANY_ERRORS, Code.UNANSWERED, Code.QUORUM_BYPASSED})
 
@@ -40,7 +46,7 @@ def rough_figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
     if samples_of(trials) < samples_for(statistic, beyond=1) or latency_figure(trials, statistic):
         return None
     figure = _figure(trials, statistic)
-    return replace(figure, ci95=None) if figure else None
+    return replace(figure, ci95=None, within=None) if figure else None
 
 
 def _figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
@@ -52,12 +58,47 @@ def _figure(trials: Sequence[TrialRow], statistic: str) -> Figure | None:
         return None
     origin = origin_of(trials)
     if (refused := refusal(trials, statistic, is_rough=True)) is None:
-        return Figure(latency.value, latency.estimate.interval, origin=origin)
-    marks = {_mark_of(row) for row in trials if row.status != "ok"}
-    if not marks:  # failures or the load generator's lag have distorted only this figure
-        marks = {TOO_LOW if refused.because == "failures" else TOO_HIGH}
-    mark = marks.pop() if len(marks) == 1 else UNRELIABLE
-    return Figure(latency.value, None, mark, refused.reasons, origin, is_growing)
+        figure = Figure(latency.value, latency.estimate.interval, origin=origin)
+    elif is_upper_bound(trials, statistic):
+        figure = Figure(latency.value, None, TOO_HIGH, refused.reasons, origin)
+    else:
+        mark, reasons = _without_upper_bound(trials, refused)
+        return Figure(latency.value, None, mark, reasons, origin, is_growing)
+    return _with_bounds(figure, latency.estimate, trials, statistic)
+
+
+def _without_upper_bound(trials: Sequence[TrialRow], refused: Refusal) -> tuple[str, list[Reason]]:
+    """Return the mark and all its reasons, including those that the statuses hide."""
+    affected = [row for row in trials if row.status != "ok"]
+    is_understated = [
+        row.status == "saturated" or row.cause.code in _UNDERSTATING for row in affected
+    ]
+    if refused.because != "generator" and all(is_understated):
+        return TOO_LOW, refused.reasons
+    if any(row.status in {"invalid", "saturated"} for row in affected):
+        return UNRELIABLE, refused.reasons
+    hidden = many_errors_of(trials, trials[0].operation) or Reason(Code.LOAD_NOT_DELIVERED)
+    return UNRELIABLE, [*refused.reasons, hidden]
+
+
+def _with_bounds(
+    figure: Figure, estimate: Estimate, trials: Sequence[TrialRow], statistic: str
+) -> Figure:
+    below_ms = possible_distortion_ms(trials, statistic)
+    above_ms = fmean(map(unmeasured_lag_ms, trials))
+    if figure.is_valid and not below_ms and not above_ms:
+        return figure
+    least_ms, most_ms = _ends(estimate)
+    return replace(
+        figure,
+        within=(max(least_ms - below_ms, 0.0), most_ms + above_ms),
+        is_single_trial=not figure.is_valid and estimate.interval is None,
+    )
+
+
+def _ends(estimate: Estimate) -> tuple[float, float]:
+    ends = estimate.value, *(estimate.interval or ())
+    return min(ends), max(ends)
 
 
 def why_not_measured(trials: Sequence[TrialRow], statistic: str) -> list[Reason]:
@@ -70,17 +111,14 @@ def _maximum(trials: Sequence[TrialRow]) -> Figure | None:
     """Whatever has distorted the highest percentile has distorted the maximum."""
     figures = (latency_figure(trials, statistic) for statistic in reversed(STATISTICS))
     highest, longest = next(filter(None, figures), None), pooled(trials, "max")
-    return replace(highest, value=longest.value, ci95=None) if highest and longest else None
+    if not (highest and longest):
+        return None
+    figure = replace(highest, value=longest.value, ci95=None, within=None)
+    return _with_bounds(figure, longest.estimate, trials, "max") if highest.is_bounded else figure
 
 
 def origin_of(trials: Sequence[TrialRow]) -> Origin:
     return "derived" if any(row.is_derived for row in trials) else "measured"
-
-
-def _mark_of(row: TrialRow) -> str:
-    if row.status == "saturated" or row.cause.code in _UNDERSTATING:
-        return TOO_LOW
-    return UNRELIABLE if row.status == "invalid" else TOO_HIGH
 
 
 def pairs_of(
@@ -107,12 +145,19 @@ def added_figure(
         return None
     difference = added(after, before)
     origin = origin_of(trials)
-    if (new.is_valid and old.is_valid) or _is_due_to_store(
-        trials, base, statistic, difference.value
+    are_slowed = is_at_most_slowed(trials, statistic) and is_at_most_slowed(base, statistic)
+    if (new.is_valid and old.is_valid) or (
+        are_slowed and _is_due_to_store(trials, base, statistic, difference.value)
     ):
         return Figure(difference.value, difference.interval, origin=origin)
     distorted = old if new.is_valid else new
-    return Figure(difference.value, None, distorted.mark, distorted.reasons, origin)
+    figure = Figure(difference.value, None, distorted.mark, distorted.reasons, origin)
+    if difference.interval is None or not (are_slowed or (new.is_bounded and old.is_bounded)):
+        return figure
+    least_ms, most_ms = difference.interval
+    least_ms -= possible_distortion_ms(trials, statistic) + fmean(map(unmeasured_lag_ms, base))
+    most_ms += possible_distortion_ms(base, statistic) + fmean(map(unmeasured_lag_ms, trials))
+    return replace(figure, within=(least_ms, most_ms))
 
 
 def _is_due_to_store(
@@ -123,8 +168,6 @@ def _is_due_to_store(
     On a busy machine 1 ms at k=0 is invalid, but 50 ms at k=3 still cost about 49 ms more: the
     machine added at most that 1 ms.
     """
-    if not (is_upper_bound(trials, statistic) and is_upper_bound(base, statistic)):
-        return False
     new_ms, old_ms = _distortion_ms(trials, statistic), _distortion_ms(base, statistic)
     # Two measured lags cancel each other out, but an upper bound cancels nothing.
     are_measured = worst_status([*trials, *base]) == "ok"

@@ -18,13 +18,14 @@ from orchestration.config.thresholds import (
     quoted,
 )
 from orchestration.errors import OF_THRESHOLD, ExitCode
-from orchestration.findings.figure import TOO_LOW, UNRELIABLE, Figure
+from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.findings.latencies import latency_figure, origin_of, why_not_measured
-from orchestration.findings.validity import with_headline
+from orchestration.findings.validity import has_valid_counts, with_headline
 from orchestration.findings.wording import labels, listed
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import ConfigurationKey
-from orchestration.text import decimals_for, latency_decimals, series
+from orchestration.text import decimals_for, fixed, latency_decimals, series, span
+from orchestration.trials.delivery import has_kept_up
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -37,15 +38,13 @@ if TYPE_CHECKING:
 RunResult = Literal["passed", "failed", "unclear", "unknown"]
 _WORST_FIRST: Final[tuple[ThresholdStatus, ...]] = ("breached", "unknown", "unclear", "passed")
 NAMES_SUGGESTED: Final = 3
-# A throughput or an error rate is valid even if the store was overloaded or the machine was busy.
-_WITH_VALID_COUNTS: Final = frozenset({"ok", "saturated", "machine-bound"})
 
 
 class Check(ConfigurationKey, frozen=True, kw_only=True):
     """A threshold's result for one configuration.
 
     Attributes:
-        measured: the measured value.
+        measured: the measured value; None if it is only an upper bound, or decided nothing.
         ci95: its 95% confidence interval.
         reason: why there is no value.
         obstacle: the same in short: the status of the configuration, or the missing statistic.
@@ -58,6 +57,12 @@ class Check(ConfigurationKey, frozen=True, kw_only=True):
     reason: str = ""
     obstacle: str = ""
     figure: Figure | None = None
+
+    @property
+    def shown(self) -> Figure | None:
+        """The figure, if its value says anything about the limit."""
+        has_bounds = self.figure is not None and self.figure.is_bounded
+        return self.figure if has_bounds or self.measured is not None else None
 
 
 class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -168,11 +173,11 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
             details = "; ".join(reason.describe(trials[0].engine) for reason in reasons)
     else:
         figure = (_rate if threshold.quantity == "rate" else _error_percent)(configuration, trials)
-        if figure is None and configuration.status in _WITH_VALID_COUNTS:
+        if figure is None and has_valid_counts(trials):
             obstacle, details = "no data", Reason(Code.NONE_FINISHED).describe()
     status = figure.check(threshold.is_met_by) if figure else "unknown"
     check = Check(**asdict(configuration.key), status=status, figure=figure)
-    if figure is None or status == "unknown" or figure.is_growing:
+    if figure is None or status == "unknown" or figure.is_growing or figure.mark == TOO_HIGH:
         return replace(check, reason=f"{obstacle}: {details}", obstacle=obstacle)
     return replace(check, measured=figure.value, ci95=figure.ci95)
 
@@ -186,7 +191,7 @@ def _error_percent(configuration: Configuration, trials: Sequence[TrialRow]) -> 
     failed = sum(sum(row.errors.values()) + row.dropped + row.unfinished for row in trials)
     if not succeeded + failed:
         return None
-    mark = TOO_LOW if configuration.status == "invalid" else _mark_of_count(configuration)
+    mark = TOO_LOW if configuration.status == "invalid" else _mark_of_count(trials)
     return Figure(100 * failed / (succeeded + failed), mark=mark, origin=origin_of(trials))
 
 
@@ -202,15 +207,11 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | 
         for row in trials
         if row.achieved_rate is not None
     ]
-    if (
-        configuration.rate is not None
-        and configuration.status in {"ok", "machine-bound"}
-        and all(row.offered for row in trials)
-    ):
+    if configuration.rate is not None and all(row.offered and has_kept_up(row) for row in trials):
         rates = [configuration.rate * row.samples / row.offered for row in trials]
     if len(rates) < len(trials):
         return None
-    rate, mark = estimate(rates), _mark_of_count(configuration)
+    rate, mark = estimate(rates), _mark_of_count(trials)
     return Figure(rate.value, None if mark else rate.interval, mark, origin=origin_of(trials))
 
 
@@ -220,8 +221,8 @@ def _requests_per_arrival(row: TrialRow) -> float:
     return sent / max(row.tasks.total - row.dropped, 1) if row.tasks and sent else 1.0
 
 
-def _mark_of_count(configuration: Configuration) -> str:
-    return "" if configuration.status in _WITH_VALID_COUNTS else UNRELIABLE
+def _mark_of_count(trials: Sequence[TrialRow]) -> str:
+    return "" if has_valid_counts(trials) else UNRELIABLE
 
 
 # --------------------------------------------------------------------------------------------------
@@ -230,22 +231,26 @@ def _mark_of_count(configuration: Configuration) -> str:
 MOST_DECIMALS = 3
 
 
+def in_words(status: ThresholdStatus | RunResult) -> str:
+    return "inconclusive" if status in {"unclear", "unknown"} else status
+
+
 def finding(outcome: ThresholdResult) -> str:
     """Return the worst value that decided the status, and where else that status applies."""
     checks = outcome.checks
     deciding = [check for check in checks if check.status == outcome.status]
-    measured = [check for check in deciding if check.measured is not None]
+    measured = [(check, check.shown.value) for check in deciding if check.shown]
     if not deciding:
         return outcome.reason
     if measured:
         choose = max if outcome.status == "breached" else min
-        worst = choose(measured, key=lambda check: abs((check.measured or 0.0) - outcome.limit))
+        worst, _ = choose(measured, key=lambda pair: abs(pair[1] - outcome.limit))
         text = f"{_describe_value(worst, outcome)} at {listed([worst], among=checks)}"
         if others := [check for check in deciding if check is not worst]:
-            text += f" (also {outcome.status} at {listed(others, among=checks)})"
+            text += f" (also {in_words(outcome.status)} at {listed(others, among=checks)})"
     else:
         obstacles = ", ".join(dict.fromkeys(check.obstacle for check in deciding))
-        text = f"no result at {listed(deciding, among=checks)} ({obstacles})"
+        text = f"{obstacles} at {listed(deciding, among=checks)}"
     return f"{text}; {outcome.reason}" if outcome.reason else text
 
 
@@ -253,7 +258,7 @@ def details(outcome: ThresholdResult) -> str:
     """Return a line per configuration: its status, and the measured value or the reason."""
     lines = [
         f"{name}: {check.status}, "
-        f"{check.reason if check.measured is None else _describe_value(check, outcome)}"
+        f"{_describe_value(check, outcome) if check.shown else check.reason}"
         for name, check in zip(labels(outcome.checks), outcome.checks, strict=True)
     ]
     return "\n".join([*lines, *filter(None, [outcome.reason])])
@@ -263,8 +268,14 @@ def _describe_value(check: Check, outcome: ThresholdResult) -> str:
     """Return "45.2 ±1.3 ms", and whether the limit lies within that interval."""
     measured = check.figure or Figure(0.0)
     unit = " ms" if outcome.unit == "ms" else outcome.unit
-    text = measured.text(_decimals(measured.value, outcome), margin=True) + unit
-    return f"{text} (the 95% CI includes the limit)" if check.status == "unclear" else text
+    decimals = _decimals(measured.value, outcome)
+    text = measured.text(decimals, margin=True) + unit
+    if check.status in {"passed", "breached"}:
+        return text
+    if measured.ci95 and measured.ci95[0] <= outcome.limit <= measured.ci95[1]:
+        return f"{text} (the 95% CI includes the limit)"
+    ends = span(fixed(end, decimals) for end in measured.bounds)
+    return f"{text} ({ends}{unit} without CPU contention and lag)"
 
 
 def _decimals(measured: float, outcome: ThresholdResult) -> int:

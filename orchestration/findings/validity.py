@@ -1,4 +1,4 @@
-"""Decides which statistics may be reported, and whether a trial met an SLO."""
+"""Decides which statistics are valid, and which of the others are upper bounds."""
 
 from __future__ import annotations
 
@@ -28,21 +28,14 @@ from orchestration.runs.records import (
     TrialStatus,
     response_histogram,
 )
-from orchestration.trials.audit import (
-    ACCOUNTED_SHARE,
-    ERROR_SHARE,
-    FOREIGN_SHARE,
-    generator_ms,
-    generator_share,
-    has_many_errors,
-)
+from orchestration.trials.audit import FOREIGN_SHARE, generator_ms
+from orchestration.trials.delivery import has_kept_up, was_delivered
+from orchestration.trials.evidence import ERROR_SHARE, has_many_errors
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from orchestration.analysis.search import Answer
     from orchestration.analysis.wait import QuorumWait
-    from orchestration.config.thresholds import Threshold
     from orchestration.runs.records import TrialRow
 
 
@@ -123,18 +116,20 @@ def refusal(trials: Sequence[TrialRow], name: str, *, is_rough: bool = False) ->
         name: A response time's statistic, or `RATE`.
         is_rough: Whether the number of samples does not matter; see `rough_figure`.
     """
-    status = worst_status(trials)
-    if status not in (STATUSES_WITH_VALID_RATE if name == RATE else {"ok"}):
-        return Refusal("stamp", reasons_of(trials, status))
+    accepted = STATUSES_WITH_VALID_RATE if name == RATE else {"ok"}
+    others = [status for status in reversed(TRIAL_STATUSES) if status not in accepted]
+    if reasons := [reason for status in others for reason in reasons_of(trials, status)]:
+        return Refusal("stamp", reasons)
     if not is_rough and not has_enough_samples(trials, name):
         return Refusal("samples", [_too_few_samples(trials, name)])
     if name == RATE:
         is_absent = any(row.achieved_rate is None for row in trials)
         return Refusal("absent", [Reason(Code.NO_VALUE)]) if is_absent else None
-    return _latency_refusal(trials, name)
+    return latency_refusal(trials, name)
 
 
-def _latency_refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
+def latency_refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
+    """Return what speaks against a statistic, whatever the statuses and the number of samples."""
     if len({row.operation for row in trials}) > 1:
         return Refusal("operations", [Reason(Code.MIXED_OPERATIONS)])
     if (latency := pooled(trials, name)) is None:
@@ -165,7 +160,7 @@ def generator_part_ms(trials: Sequence[TrialRow], name: str) -> float:
 
 def _receive_delay_ms(trials: Sequence[TrialRow], name: str) -> float:
     """It has no histogram, so a percentile such as p99.9 uses the next lower one that is stored."""
-    if (level := level_of(name)) is not None:
+    if (level := 100 if name == "max" else level_of(name)) is not None:
         lower = [stored for stored in STATISTICS if (level_of(stored) or 0) <= level]
         name = lower[-1]
     return fmean(getattr(row.receive_delay_ms, name) or 0.0 for row in trials)
@@ -182,16 +177,37 @@ def many_errors_of(trials: Sequence[TrialRow], operation: str) -> Reason | None:
     return Reason(Code.MANY_ERRORS, values)
 
 
-def is_upper_bound(trials: Sequence[TrialRow], name: str) -> bool:
-    """Whether a statistic is valid, or only increased by CPU contention or scheduling lag."""
-    excused = [
-        replace(row, status="ok")
-        if row.status == "machine-bound" or (row.cause.code == Code.LAG_SHARE and _has_kept_up(row))
-        else row
-        for row in trials
-    ]
-    refused = refusal(excused, name)
+def is_at_most_slowed(trials: Sequence[TrialRow], name: str) -> bool:
+    """Whether a statistic is valid, or only measured contention and lag speak against it.
+
+    Unlike `is_upper_bound`, this allows a closed loop to have sent less because of that lag.
+    """
+    return all(map(_is_trial_at_most_slowed, trials)) and _has_no_other_doubt(trials, name)
+
+
+def _is_trial_at_most_slowed(row: TrialRow) -> bool:
+    is_slowed = row.status in {"ok", "machine-bound"} or row.cause.code == Code.LAG_SHARE
+    return is_slowed and has_kept_up(row)
+
+
+def _has_no_other_doubt(trials: Sequence[TrialRow], name: str) -> bool:
+    refused = latency_refusal(trials, name)
     return refused is None or refused.because == "generator"
+
+
+def is_upper_bound(trials: Sequence[TrialRow], name: str) -> bool:
+    """Whether a statistic that is not valid would be lower on an idle machine."""
+    has_wrong_data = worst_status(trials) == "invalid"
+    return not has_wrong_data and was_delivered(trials) and _has_no_other_doubt(trials, name)
+
+
+def has_valid_counts(trials: Sequence[TrialRow]) -> bool:
+    """Whether the throughput and the error rate are the cluster's, even if it was overloaded."""
+    return all(
+        row.status in {"ok", "saturated", "machine-bound"}
+        or (row.status == "generator-bound" and was_delivered([row]))
+        for row in trials
+    )
 
 
 def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
@@ -208,62 +224,6 @@ def reasons_of(trials: Sequence[TrialRow], status: TrialStatus) -> list[Reason]:
     causes = [row.cause for row in trials if row.status == status != "ok"]
     recorded = [cause for cause in causes if cause.code != Code.UNRECORDED] or causes
     return [reason for reason, _ in merge_reasons((cause, None) for cause in recorded)]
-
-
-# --------------------------------------------------------------------------------------------------
-# Whether a trial met an SLO; pure.
-
-# With these reasons, failed requests say nothing about the store.
-_NOT_ABOUT_THE_STORE = frozenset({Code.ENDED_EARLY, Code.WRITES_MISSING, Code.OTHER_WRITER})
-
-
-def for_slo(row: TrialRow, objective: Threshold) -> TrialRow:
-    """Return a trial with the latencies to which an SLO applies."""
-    return with_headline(row, objective.request) if objective.request else row
-
-
-def check_slo(row: TrialRow, objective: Threshold) -> Answer:
-    """Return whether a trial met a latency SLO, or "void" if that is unknown.
-
-    Generator lag and a busy machine can only increase latency, so an SLO that was met despite them
-    counts as met. A miss is attributed to the store, with two exceptions: the generator caused more
-    than a fifth of the latency, or it lagged while requests failed or queued, which it may have
-    caused.
-    """
-    row = for_slo(row, objective)
-    name = objective.quantity
-    is_late = row.status == "generator-bound"
-    if is_late and not _has_kept_up(row):
-        return "generator-bound"
-    if row.status == "saturated" or has_failed(row):
-        return "missed"
-    checked = row if row.status == "invalid" else replace(row, status="ok")
-    refused = refusal([checked], name)
-    if refused is not None and refused.because not in {"failures", "generator"}:
-        return "void"
-    if objective.is_met_by(getattr(row.response_ms, name)):
-        return "missed" if many_errors_of([row], row.operation) else "met"
-    is_late |= generator_share(row, name) > FOREIGN_SHARE
-    return "generator-bound" if is_late else "missed"
-
-
-def _has_kept_up(row: TrialRow) -> bool:
-    """Return whether the store answered all due requests and left no queue."""
-    growth = row.open_at_end - row.open_at_start
-    is_complete = not (row.errors or row.dropped or row.unfinished)
-    return is_complete and growth <= (1 - ACCOUNTED_SHARE) * row.offered
-
-
-def has_failed(row: TrialRow) -> bool:
-    """Whether too many requests failed in an otherwise valid trial."""
-    failed = sum(row.errors.values()) + row.dropped + row.unfinished
-    if not has_many_errors(failed, row.samples):
-        return False
-    is_differing = row.parity.status in {"error", "mismatch"}
-    has_other_cause = row.cause.code in _NOT_ABOUT_THE_STORE or is_differing
-    return row.status in {"ok", "machine-bound"} or (
-        row.status == "invalid" and not has_other_cause
-    )
 
 
 # --------------------------------------------------------------------------------------------------

@@ -124,7 +124,7 @@ def load_options(manifest: Manifest) -> dict[str, str]:
 
 WAIT_DOUBTS = {
     "no-wait": "the workload does not seem to wait for the quorum",
-    "noisy": "the trials are too noisy to tell whether the workload waits for the quorum",
+    "noisy": "whether the workload waits for the quorum is inconclusive",
 }
 CHECK_WAIT = "check that it writes to this cluster and commits synchronously, then repeat the sweep"
 

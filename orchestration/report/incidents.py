@@ -15,7 +15,7 @@ from orchestration.report.document import Caution
 from orchestration.report.markup import code, literal
 from orchestration.runs.records import ConfigurationKey, Run
 from orchestration.text import count, seconds, series, shortened
-from orchestration.trials.audit import has_many_errors
+from orchestration.trials.evidence import has_many_errors
 
 MOST_NAMED: Final = 3
 NAME_CHARACTERS: Final = 60

@@ -10,16 +10,33 @@ from orchestration.report.markup import literal
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import series
 
-DIRECTIONS: Final = {TOO_HIGH: "too high", TOO_LOW: "a lower bound", UNRELIABLE: "unreliable"}
+DIRECTIONS: Final = {
+    TOO_HIGH: "an upper bound",
+    TOO_LOW: "a lower bound",
+    UNRELIABLE: "inconclusive",
+}
 LEGEND: Final = (
-    "Latency in ms, with its 95% confidence margin (±) or interval. A value with * is too high, "
-    "one with ^ is a lower bound, and one with ? is unreliable. A dash means too few samples."
+    "Latency in ms, with its 95% confidence margin (±) or interval. A value with * is an upper "
+    "bound, one with ^ is a lower bound, and one with ? is inconclusive. A dash means too few "
+    "samples."
 )
+# It replaces the causes of that mark if they do not affect the answer.
+UPPER_BOUND: Final = Caution("An upper bound, which includes CPU contention or lag.", mark=TOO_HIGH)
 ORIGINS: Final = {
     "derived": "These values are derived. With --quick, only k=0 was run, and each other k adds "
     "the time to the k-th acknowledgment.",
     "estimated": "These values are estimated from live traffic, not measured at that k.",
 }
+_OF_BUSY_MACHINE: Final = frozenset(
+    {
+        Code.CPU_CONTENTION,
+        Code.LAG_IN_STATISTIC,
+        Code.SEND_LAG,
+        Code.GENERATOR_CPU,
+        Code.CLIENT_PAUSES,
+        Code.LOAD_NOT_DELIVERED,
+    }
+)
 
 
 def point_style(shown: Figure, colour: str) -> dict[str, Any]:
@@ -41,18 +58,22 @@ def cautions(
             continue
         for reason in shown.reasons:
             code = Code.LAG_IN_STATISTIC if reason.code == Code.LAG_SHARE else reason.code
-            causes.setdefault((shown.mark, code), []).append((Reason(code, reason.values), place))
+            # Contention and lag have one cause, and so has the load that they hold back.
+            cause = "busy" if code in _OF_BUSY_MACHINE else code
+            causes.setdefault((shown.mark, cause), []).append((Reason(code, reason.values), place))
     warnings = []
     given_remedies = {Reason(code).remedy for code in remedied}
     for (mark, _), group in causes.items():
         reasons = [reason for reason, _ in merge_reasons(group)]
         places = series(dict.fromkeys(place for _, place in group))
         places = re.sub(r"(?<=\d)(,| and) k=", r"\1 ", places)  # "k=0, 1 and 2"
-        why = literal("; ".join(reason.describe(engine).removesuffix(".") for reason in reasons))
+        why = literal(
+            ", and ".join(reason.describe(engine).removesuffix(".") for reason in reasons)
+        )
         remedies = {reason.remedy for reason in reasons} - given_remedies
         given_remedies |= remedies
         cause = f"{places}: the measured latency is {DIRECTIONS[mark]}, because {why}."
-        warnings.append(Caution(cause, " ".join(sorted(remedies)), mark))
+        warnings.append(Caution(cause, " ".join(sorted(remedies)).strip(), mark))
     return warnings
 
 

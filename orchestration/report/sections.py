@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 VERDICTS: Mapping[str, tuple[str, Tone]] = {
     "valid": ("valid", "good"),
     "violated": ("violated (the replicas differ)", "bad"),
-    "unknown": ("unknown (no valid results)", "doubtful"),
+    "unknown": ("inconclusive", "doubtful"),
 }
 
 
@@ -153,7 +153,13 @@ def every_trial(run: Run) -> Table:
 # --------------------------------------------------------------------------------------------------
 # What the tables of configurations and trials share.
 
-MARGIN = "The value after ± is the margin of the 95% confidence interval."
+
+def margin_note(columns: Sequence[Column]) -> str:
+    """Return a sentence to append to a caption, if a value has a margin."""
+    has_margin = any("±" in text for column in columns for text in column.texts)
+    return " The value after ± is the margin of the 95% confidence interval." if has_margin else ""
+
+
 STATUS_TONES: Mapping[str, Tone] = {
     status: "good" if status in {"ok", "match"} else "bad"
     for status in (*TRIAL_STATUSES, *PARITIES, "behind", "unreachable")

@@ -15,7 +15,7 @@ from orchestration.config.request import DEFAULT_DURATION_S
 from orchestration.config.scenario import BURN_IN, burn_ins, plan
 from orchestration.findings.causes import separating_delay, usable_cores
 from orchestration.findings.foreseen import link_waits
-from orchestration.findings.validity import is_upper_bound
+from orchestration.findings.validity import is_at_most_slowed
 from orchestration.runner.burn_in import run_burn_in
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
@@ -134,7 +134,7 @@ def strain_of(row: TrialRow, added_ms: Sequence[float] = ()) -> float:
     """
     strain = _own_strain(row)
     mean_ms = row.response_ms.mean
-    if not mean_ms or min(added_ms, default=0.0) <= 0 or not is_upper_bound([row], "mean"):
+    if not mean_ms or min(added_ms, default=0.0) <= 0 or not is_at_most_slowed([row], "mean"):
         return strain
     # A distortion is harmless if it is small beside the smallest difference. A valid added latency
     # also requires that the whole baseline is small beside it.
@@ -187,7 +187,7 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     delay = separating_delay(scenario.cluster, rows, usable_cores(machine()))
     if delay and not pilot.is_sustained:
         measurement.progress.say(
-            "Some results will probably be too high, because the nodes compete for cores at any "
+            "Some results may be only upper bounds, because the nodes compete for cores at any "
             f"rate. To measure with a simulated delay instead, press Ctrl-C and add --delay {delay}"
         )
     return [*cold.values()]

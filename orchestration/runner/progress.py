@@ -25,6 +25,8 @@ REFRESH_PER_S = 4
 # The planned pace weighs as much as this many finished steps, so that one slow first step does not
 # multiply the estimate.
 PLANNED_STEPS_WEIGHT = 3
+# The report has the reason, once for all trials.
+SHORT_CAUSES = {"machine-bound": "busy machine", "generator-bound": "load generator lagged"}
 
 
 def announcement(what: str, expected_s: float, *, at_most: bool = False) -> str:
@@ -210,8 +212,7 @@ def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
     if errors := sum(row.errors.values()):
         parts.append(count(errors, "error"))
     if row.status != "ok":
-        is_distorted = row.status in {"machine-bound", "generator-bound"}
-        parts.append(f"{'distorted' if is_distorted else row.status}: {row.reason}")
+        parts.append(SHORT_CAUSES.get(row.status, f"{row.status}: {row.reason}"))
     return "  ".join(parts)
 
 

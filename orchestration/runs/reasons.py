@@ -65,6 +65,7 @@ class Code(StrEnum):
     REPLICA_UNCHECKED = "replica_unchecked"
     NO_MODEL = "no_model"
     BUSY_DIFFERENCE = "busy_difference"
+    LOAD_NOT_DELIVERED = "load_not_delivered"
 
 
 class _Wording(NamedTuple):
@@ -79,7 +80,7 @@ _MORE_PROCESSES: Final = "Reduce the load, or spread it over more --processes."
 _IDLE_MACHINE: Final = "Stop other programs, or try --pin."
 _LOWER_RATE: Final = "Lower --rate, or find the highest sustainable rate with quorumeter saturate."
 _LONGER_TRIALS: Final = "Increase --duration or --trials to collect more samples."
-_CONTENTION: Final = "nodes spent about {share:%} of the mean service time waiting for a CPU"
+_CONTENTION: Final = "about {share:%} of the mean latency was spent waiting for a CPU"
 
 _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.ENDED_EARLY: _Wording(
@@ -116,7 +117,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
         _MORE_PROCESSES,
     ),
     Code.LAG_SHARE: _Wording(
-        "scheduling lag in the load generator made up at least {share:%} of the measured latency",
+        "lag in the load generator made up at least {share:%} of the measured latency",
         _IDLE_MACHINE,
     ),
     Code.SEND_LAG: _Wording(
@@ -179,7 +180,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
         "samples: today {statistic} takes {needed} {operations}, and the trials had {fewest}"
     ),
     Code.LAG_IN_STATISTIC: _Wording(
-        "scheduling lag in the load generator made up {share:%} of it", _IDLE_MACHINE
+        "lag in the load generator made up {share:%} of it", _IDLE_MACHINE
     ),
     Code.NO_VALUE: _Wording("one trial did not record it"),
     Code.NONE_FINISHED: _Wording("no request finished"),
@@ -192,6 +193,9 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.REPLICA_UNCHECKED: _Wording("{url} could not be compared with the {leader}: {detail}"),
     Code.NO_MODEL: _Wording("{text}"),
     Code.BUSY_DIFFERENCE: _Wording("the difference reflects a busy machine, not the quorum"),
+    Code.LOAD_NOT_DELIVERED: _Wording(
+        "the planned load was not delivered", "Use fewer users, or a lower rate."
+    ),
 }
 # These replace the code's own remedy if a reason has the value "cause".
 _REMEDIES: Final[Mapping[Value | None, str]] = {

@@ -5,29 +5,17 @@ that the load generator, the machine, the schedule or the data were not as plann
 """
 
 import math
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final
 
-from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
-from orchestration.engines.interface.replica_check import ParityStatus
-from orchestration.load.contract.tasks import Tasks
-from orchestration.runs.reasons import Code, Reason, Value
+from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, TrialStatus
+from orchestration.trials.delivery import find_missed_rate, find_overload
+from orchestration.trials.evidence import ERROR_SHARE, Evidence, has_many_errors
 
 # At most this share of a reported latency may be due to the load generator or to a busy machine.
 FOREIGN_SHARE: Final = 0.2
-# If a smaller fraction of the planned requests has completed, the load fell behind schedule.
-ACCOUNTED_SHARE: Final = 0.95
 BUSY_CPU_SHARE: Final = 0.95
-# By Little's law, rate x response time requests are open on average. If this many times more are
-# open at the end of a trial, the backlog was growing.
-BACKLOG_RATIO: Final = 1.2
-# A few more open requests are noise: at low rates the average is below one.
-LEAST_BACKLOG: Final = 10
-# Percentiles cover only the requests that succeeded. With more than 1% of errors, the requests that
-# failed are the ones that a p99 is about.
-ERROR_SHARE: Final = 0.01
 # A load generator that sends 1% of its requests this late has not offered the planned load: it has
 # sent bursts. That distorts the latency even if the lag itself is a small part of it.
 LONGEST_SEND_LAG_MS: Final = 50.0
@@ -52,99 +40,6 @@ NEEDED_USERS_SHARE: Final = 0.25
 # The last requests of a task reach their rate only after its pauses. That may take this share of
 # the measured period.
 RAMP_SHARE: Final = 0.05
-# The number of open requests varies like a Poisson count. This many standard deviations are noise.
-BACKLOG_DEVIATIONS: Final = 2.0
-# A backlog of this many seconds of tasks can be a burst, or a brief pause of the application.
-BRIEF_BACKLOG_S: Final = 0.5
-# In a long trial, it may also grow by this share of the tasks.
-TASK_GROWTH_SHARE: Final = 0.03
-
-
-class Backlog(NamedTuple):
-    """The open requests of some names at both ends of the measured period.
-
-    Attributes:
-        requests: how many of them were due in that period.
-        unloaded: how many would be open on average if none had to wait for another.
-    """
-
-    at_start: int
-    at_end: int
-    requests: int
-    unloaded: float = 0.0
-
-    @property
-    def growth(self) -> int:
-        return self.at_end - self.at_start
-
-    @property
-    def deviation(self) -> float:
-        """The standard deviation of the growth if the load is steady."""
-        return math.sqrt(self.at_start + self.at_end)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Evidence:
-    """What is known of a trial; counts are of requests due after the warm-up.
-
-    Most fields are those of its `TrialResult` and `Observations`. Latencies are of one operation,
-    the headline.
-
-    Attributes:
-        samples: successes of all operations.
-        headline_ok: successes of the headline operation.
-        receive_delay_ms: how late the generator read answers; both other latencies include it.
-        usually_open: how many requests would be in flight on average, by Little's law.
-        needed_connections: the same if no request had to wait for another.
-        k: how many followers the headline operation waits for.
-        link_wait_ms: how long it waits for them on average if only the links take time.
-        sent: the most writes that the store can have counted; None if there may be other clients.
-        lacks_followers: whether a follower was behind or unreachable. The acknowledged writes still
-            had their quorum, so their latency is valid.
-        is_custom: whether the workload is the user's own, whose requests may commit any number of
-            times, or wait for each other's locks.
-        has_think_time: whether its users may pause between requests by design.
-        is_pgbench: whether the load is from pgbench, whose only failures are conflicts.
-        stalled: how many requests were due during the longest stall.
-        backlogs: only with ``tasks``.
-        warmup_s, measured_s: the length of both periods.
-    """
-
-    offered: int
-    completed: int
-    dropped: int
-    samples: int
-    headline_ok: int
-    response_ms: TrialLatency
-    service_ms: TrialLatency
-    receive_delay_ms: TrialLatency
-    generator_cpu_share: float
-    pause_ms: float | None
-    open_at_start: int
-    open_at_end: int
-    usually_open: float
-    k: int
-    link_wait_ms: float
-    machine: MachineUse
-    written: int
-    sent: int | None
-    stored: int | None
-    has_ended_early: bool
-    parity: ParityStatus
-    lacks_followers: bool = False
-    unconfirmed: int = 0
-    queued: int = 0
-    connections: int = 0
-    needed_connections: float = 0.0
-    send_delay_ms: TrialLatency = TrialLatency()  # noqa: RUF009 - it is frozen
-    is_custom: bool = False
-    has_think_time: bool = False
-    is_pgbench: bool = False
-    stalled: float = 0.0
-    tasks: Tasks | None = None
-    backlogs: Sequence[Backlog] = ()
-    warmup_s: float = 0.0
-    measured_s: float = 1.0
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -161,9 +56,9 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
         _find_connections,
         _find_users,
         _find_generator,
-        _find_overload,
+        find_overload,
         _find_errors,
-        _find_rate,
+        find_missed_rate,
         _find_machine,
         _find_bursts,
     )
@@ -271,11 +166,6 @@ def usually_open(rate_per_s: float, response_s: float, window_s: float) -> float
     return rate_per_s * min(response_s, window_s)
 
 
-def has_many_errors(failed: int, samples: int) -> bool:
-    """Whether the error rate exceeds `ERROR_SHARE` with statistical significance."""
-    return least_share(failed, failed + samples) > ERROR_SHARE
-
-
 def excessive_send_lag(
     send_delay_ms: TrialLatency, samples: int, link_wait_ms: float
 ) -> Reason | None:
@@ -357,29 +247,6 @@ def _find_users(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     return None
 
 
-def _find_overload(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
-    """Whether an application fell behind its tasks. Reads can hide that, so each name counts."""
-    if (tasks := evidence.tasks) is None:
-        return None
-    if evidence.dropped:
-        values = {"dropped": evidence.dropped, "due": tasks.total}
-        return "saturated", Reason(Code.TASKS_DROPPED, values)
-    hanging = evidence.offered - evidence.completed  # another rule reports those
-    for backlog in evidence.backlogs:
-        # A task has one request open at a time, however many it sends.
-        arrivals = min(backlog.requests, tasks.total)
-        growth = backlog.growth - hanging - arrivals * evidence.stalled / evidence.offered
-        noise = max(TASK_GROWTH_SHARE * arrivals, BACKLOG_DEVIATIONS * backlog.deviation)
-        brief = max(LEAST_BACKLOG, arrivals * BRIEF_BACKLOG_S / evidence.measured_s)
-        if growth > noise and backlog.at_end > BACKLOG_RATIO * backlog.unloaded + brief:
-            values = {"open": backlog.at_end, "growth": backlog.growth}
-            return "saturated", Reason(Code.BACKLOG, values)
-    if has_many_errors(tasks.overload_errors, evidence.samples):
-        values = {"failed": tasks.overload_errors, "completed": evidence.completed}
-        return "saturated", Reason(Code.OVERLOAD_ERRORS, values)
-    return None
-
-
 def _is_loop_blocked(evidence: Evidence) -> bool:
     """Whether plain users held up the event loop for longer than a lack of CPU time explains."""
     machine = evidence.machine
@@ -400,34 +267,6 @@ def _find_errors(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     values = {"failed": failed, "completed": evidence.completed, "limit": ERROR_SHARE}
     cause = {"cause": "conflicts"} if evidence.is_pgbench else {}
     return "invalid", Reason(Code.MANY_ERRORS, {**values, **cause})
-
-
-def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
-    offered, completed = evidence.offered, evidence.completed
-    if evidence.has_think_time:
-        # A user that hangs sends nothing more, so one request can stand for much of the load.
-        if completed < offered:
-            return "invalid", Reason(Code.UNANSWERED, {"unfinished": offered - completed})
-        return None  # without a schedule, such users may send their requests in waves
-    if evidence.dropped:
-        return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})
-    if completed < ACCOUNTED_SHARE * offered:
-        return _unfinished(evidence)
-    growth = evidence.open_at_end - evidence.open_at_start
-    is_growing = evidence.open_at_end > BACKLOG_RATIO * evidence.usually_open + LEAST_BACKLOG
-    # The backlog of a stall is no overload, even if the trial ends before the stall does.
-    if is_growing and growth - evidence.stalled > (1 - ACCOUNTED_SHARE) * offered:
-        return "saturated", Reason(Code.BACKLOG, {"open": evidence.open_at_end, "growth": growth})
-    return None
-
-
-def _unfinished(evidence: Evidence) -> tuple[TrialStatus, Reason]:
-    offered, completed = evidence.offered, evidence.completed
-    if completed + evidence.stalled >= ACCOUNTED_SHARE * offered:
-        # When its time is up, pgbench drops the transactions that wait behind the stalled ones.
-        values: dict[str, Value] = {"unfinished": offered - completed, "cause": "stall"}
-        return "invalid", Reason(Code.UNANSWERED, values)
-    return "saturated", Reason(Code.UNFINISHED, {"completed": completed, "offered": offered})
 
 
 def _find_machine(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:

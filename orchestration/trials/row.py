@@ -21,13 +21,8 @@ from orchestration.load.contract.results import QUANTITIES, OperationResult, Tri
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, OperationRow, TrialLatency, TrialRow
-from orchestration.trials.audit import (
-    Backlog,
-    Evidence,
-    audit,
-    core_wait_share,
-    usually_open,
-)
+from orchestration.trials.audit import audit, core_wait_share, usually_open
+from orchestration.trials.evidence import Backlog, Evidence
 from orchestration.trials.stalls import longest_stall_ms
 from orchestration.trials.watch import Observations
 

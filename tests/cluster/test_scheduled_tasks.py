@@ -18,7 +18,7 @@ from orchestration.commands.sweep.next_command import suggest_search
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.request import SweepRequest
 from orchestration.errors import UsageError
-from orchestration.findings.keeping_up import is_machine_full
+from orchestration.findings.full_machine import is_machine_full
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.runner.custom import read_workload
 from orchestration.runs.records import TrialRow, read_run
@@ -265,7 +265,7 @@ def test_an_overload_of_one_request_is_a_result_and_leaves_no_queue(sweep, serve
     assert row["stamp"] == "saturated", row["reason"]
     headline = "k=0 does not sustain 100 tasks/s."
     if is_machine_full(msgspec.convert(row, TrialRow)):  # other tests run beside this one
-        headline = "It is not known whether k=0 sustains 100 tasks/s"
+        headline = "Whether k=0 sustains 100 tasks/s is inconclusive"
     assert " ".join(result.stdout.split()).startswith(headline)
     assert (row["unfinished"], server.open, row["arrivals"]) == (0, 0, "poisson")
     assert sum(each["samples"] for each in (row, *repeated)) == len(server.log)

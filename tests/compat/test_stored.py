@@ -177,6 +177,8 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     folder = run_in(stored / "finished")
     before = json.loads((folder / "summary.json").read_text("utf-8"))
     (status,) = (threshold["status"] for threshold in before["thresholds"])
+    if before["cells"][0]["stamp"] == "machine-bound":
+        status = "passed"  # that version did not accept an upper bound
     reported = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
     assert [threshold["status"] for threshold in reported["thresholds"]] == [status]
     old, new = before["cells"][-1], reported["cells"][-1]

@@ -55,10 +55,10 @@ def is_cost_known(option: Option, advice: Advice) -> bool:
     if option.k == 0:
         return True
     same_cost = option_with_same_cost(option, advice)
-    if same_cost is None or same_cost.added_ms is None:
+    if same_cost is None:
         return False
     cost = main_cost(same_cost, advice)
-    return cost.added is not None and not cost.mark
+    return cost.added is not None and cost.added.is_conclusive
 
 
 def main_cost(option: Option, advice: Advice) -> Cost:

@@ -33,8 +33,8 @@ class Status(Enum):
     NOT_RECOVERED = "application not recovered", "bad"
     REHEARSAL_FAILED = "a rehearsal failed", "bad"
     REQUESTS_FAILED = "requests failed", "bad"
-    QUORUM_UNKNOWN = "k not known", "doubtful"
-    COST_UNKNOWN = "cost not known", "doubtful"
+    QUORUM_UNKNOWN = "k unknown", "doubtful"
+    COST_UNKNOWN = "cost inconclusive", "doubtful"
     UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
     REHEARSAL_INCONCLUSIVE = "rehearsal inconclusive", "doubtful"
     UNTESTED = "no failover tested", "doubtful"
@@ -141,7 +141,7 @@ def _as_it_is(k: HiddenQuorum, option: Option, advice: Advice) -> str:
     elif advice.conditions.requirements and option.answer == MISSED:
         sentences.append(f"As it is, {subject} misses your requirements.")
     elif advice.conditions.requirements:
-        sentences.append(f"It is not known whether {subject} {_needs(advice)}.")
+        sentences.append(f"Whether {subject} {_needs(advice)} is inconclusive.")
     return " ".join(sentences)
 
 
@@ -194,7 +194,7 @@ def _why_none(advice: Advice) -> str:
     if losing and not advice.conditions.requirements:
         return f"No k is recommended, because a drill lost data despite {series(losing)}."
     if advice.is_open:
-        return f"It is not known yet whether any k {_needs(advice)}."
+        return f"Whether any k {_needs(advice)} is still inconclusive."
     return f"No k {_needs(advice)}."
 
 

@@ -39,7 +39,7 @@ def _latency(k: HiddenQuorum, option: Option, advice: Advice) -> Iterator[str]:
         if statistic in latencies
     ]
     if not figures:
-        yield "The sweep has no valid result; see its report."
+        yield "The sweep is inconclusive; see its report."
         return
     yield f"At {load.load_in_words(option, advice.workloads)}, {series(figures)}."
     if any(latencies[name].mark for name in latencies.keys() & {"mean", "p99"}):

@@ -83,18 +83,16 @@ def is_paced(configuration: Configuration) -> bool:
 def latencies_at(rate_per_s: float, search: SearchRun, k: int, request: str) -> dict[str, Figure]:
     """Return a search's latencies at this rate or above, which bound those at the rate itself.
 
-    The trials nearest to the rate are merged until the interval is lowest. A busy machine can only
-    have added latency.
+    The trials nearest to the rate are merged until the interval is lowest.
     """
     rows = [row for row in search.run.rows if row.k == k and (row.rate or 0.0) >= rate_per_s]
     rows.sort(key=lambda row: row.rate or 0.0)
-    rows = [replace(row, status="ok") if row.status == "machine-bound" else row for row in rows]
     if request:
         rows = [with_headline(row, request) for row in rows]
     latencies = {}
     for statistic in LATENCIES:
         merged = (latency_figure(rows[:end], statistic) for end in range(2, len(rows) + 1))
-        if figures := [figure for figure in merged if figure and figure.ci95]:
+        if figures := [figure for figure in merged if figure and figure.has_interval]:
             latencies[statistic] = min(figures, key=lambda figure: figure.bounds.most)
     return latencies
 

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from orchestration.engines.interface.runbook import Runbook, Step
     from orchestration.findings.figure import Figure
 
-UNKNOWN_COST = "The added latency is not known. It requires a reliable sweep of this k and of k=0."
+UNKNOWN_COST = "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
 
 
 # --- the answer -----------------------------------------------------------------------------------
@@ -119,7 +119,7 @@ def _cost(option: Option, advice: Advice) -> Iterator[str]:
         percent = percent_change(change)[0]
         unclear = {
             "none": "is unchanged",
-            "noisy": "is too noisy to compare",
+            "noisy": "is inconclusive",
             "untested": f"{percent} in a single trial",
         }
         yield f"Throughput {unclear.get(effect_of(change.ci95), percent)}."
@@ -139,9 +139,8 @@ def _added_latency(measured: Option, advice: Advice) -> str:
     if rate := load.load_in_words(measured, advice.workloads):
         text += f" at {rate}"
     text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
-    difference = measured.latency.cost_ms
-    if difference and difference.against > 0:
-        text += f" compared with k={difference.against}"
+    if base_k := min(each.k for each in advice.options_of(measured.engine) if each.latency):
+        text += f" compared with k={base_k}"
     return text
 
 

@@ -86,11 +86,12 @@ class NextRuns(NamedTuple):
             return f"not measured, because {why}"
         figure = latencies_of(latency, self.request).get(statistic)
         result = latency.operations.get(self.request)
-        if figure or not latency.is_quotable:
+        mean = latency.shown_ms.get("mean")
+        if figure or not (mean and mean.is_bounded):
             suggestion = after_sweep.suggest(
                 run, configurations_of(run.rows, run.manifest.ack), needs_p99=statistic == "p99"
             )
-            return f"the sweep was distorted; {suggestion.as_clause()}"
+            return f"the sweep is inconclusive; {suggestion.as_clause()}"
         samples = result.ok if result else latency.headline_ok
         factor = SAMPLES_MARGIN * max(SAMPLES_NEEDED[statistic], HANDFUL) / max(samples, 1)
         longer = {"--duration": math.ceil(factor * latency.measured_s / latency.trials)}

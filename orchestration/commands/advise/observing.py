@@ -35,14 +35,14 @@ from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.drill.verdict import interval_of
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import QuorumResult
-from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.findings.configurations import Configuration
 
 
 def of_sweep(run: str, configuration: Configuration, request: str) -> Iterator[Observation]:
     """Yield the latencies of the request that the memo shows, or of all writes if it is empty."""
-    for statistic, figure in valid_among(latencies_of(configuration, request)).items():
-        if statistic in LATENCIES:
-            least, most = figure.bounds if figure.ci95 else (0.0, None)
+    for statistic, figure in latencies_of(configuration, request).items():
+        if statistic in LATENCIES and figure.is_bounded:
+            least, most = figure.bounds if figure.has_interval else (0.0, None)
             yield Observation(
                 run=run,
                 source=Source.BENCHMARK,

@@ -116,7 +116,7 @@ class Reasons:
         text = f"the result is {latency_in_words(latency, self._option, self._advice)}"
         if latency.is_growing:
             text = "the cluster could not sustain the load of the sweep"
-        elif latency.is_valid and latency.ci95 is None:
+        elif latency.is_bounded and not latency.has_interval:
             text = "a single trial has no confidence interval"
         if not is_decided and (measured := self._measured.latency):
             text += f"; {self._next_runs.for_narrower_interval(measured)}"
@@ -133,16 +133,18 @@ class Reasons:
         load, text = cast("Load", measured.load), load_in_words(measured, self._advice.workloads)
         if load.kept_up == "machine" and rate_per_s >= load.rate:
             return (
-                f"not known, because this machine's CPUs were overloaded at {text}; stop other "
+                f"inconclusive, because this machine's CPUs were overloaded at {text}; stop other "
                 "programs, or run the application and its database on other machines"
             )
         if load.is_closed or rate_per_s != load.rate:
             did = "could not keep up with" if load.has_fallen_behind else "ran at"
             only = "only " if rate_per_s > load.rate else ""
             why = f"the sweep {did} {only}{text}"
-            return f"not known, because {why}; {self._next_runs.for_sweep_at(rate_per_s)}"
+            return f"inconclusive, because {why}; {self._next_runs.for_sweep_at(rate_per_s)}"
         if load.kept_up == "doubtful":
-            return f"not known, because a backlog grew in the sweep; {self._next_runs.for_limit()}"
+            return (
+                f"inconclusive, because a backlog grew in the sweep; {self._next_runs.for_limit()}"
+            )
         return self._next_runs.for_latency(measured.latency)
 
     def describe(self, quantity: str, evidence: Evidence) -> str:
@@ -157,7 +159,7 @@ class Reasons:
             return next_runs.for_latency(measured.latency, quantity)
         if quantity == RATE:
             sustained = measured.sustained
-            why = f"not known, because {sustained.why}" if sustained else "not measured"
+            why = f"inconclusive, because {sustained.why}" if sustained else "not measured"
             return "; ".join(filter(None, [why, next_runs.for_rate(measured.k, requirement.limit)]))
         if quantity == APP_DOWNTIME:
             return "not measured on your cluster; drill this k with a locustfile (`-f`)"

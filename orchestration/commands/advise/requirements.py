@@ -248,7 +248,7 @@ class _Checker:
         if latency is None or status == "unknown":
             return _Check(UNKNOWN, self._reasons.how_to_measure(requirement))
         # A threshold accepts a single trial as a quick check, but a memo must not rest on one.
-        answer = UNKNOWN if latency.is_valid and latency.ci95 is None else _ANSWERS[status]
+        answer = UNKNOWN if latency.is_bounded and not latency.has_interval else _ANSWERS[status]
         return _Check(answer, self._reasons.describe_latency(latency, is_decided=answer != UNKNOWN))
 
     def _compare(self, requirement: Requirement) -> _Check:

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from orchestration.report.document import Tone
 
 
-ANSWERS: Final = {MET: "yes", MISSED: "no", UNKNOWN: "not known"}
+ANSWERS: Final = {MET: "yes", MISSED: "no", UNKNOWN: "inconclusive"}
 ASSESSMENTS: Final = {MET: "no loss seen", MISSED: "unsafe", UNKNOWN: "inconclusive"}
 TONES: Final[dict[str, Tone]] = {
     **dict.fromkeys((ANSWERS[MET], ASSESSMENTS[MET]), "good"),
@@ -66,7 +66,7 @@ TONES: Final[dict[str, Tone]] = {
 NOT_TESTED = "not tested"
 MARGIN = "± is the 95% confidence margin."
 EVIDENCE = (
-    "± is the 95% confidence margin. The risk is the 95% upper bound on data loss per failover, "
+    "The risk is the 95% upper bound on data loss per failover, "
     "for the type of fault with the highest bound. A promotion is forced if no reachable node is "
     "guaranteed to have every acknowledged write."
 )
@@ -86,10 +86,12 @@ def cautions_of(costs: Sequence[Cost]) -> list[Caution]:
 
 def _caution_of(cost: Cost) -> Caution:
     if cost.is_noisy:
-        return Caution("The trials are too noisy to tell.", mark=cost.mark)
+        return Caution("Inconclusive, because the trials differ too much.", mark=cost.mark)
     if cost.is_overloaded:
         return Caution("This k was overloaded, so its latency would keep growing.", mark=cost.mark)
-    return Caution("The sweep was distorted.", "Its report says how, and what to do.", cost.mark)
+    if cost.added and cost.added.is_conclusive:
+        return Caution("This includes CPU contention or lag in the sweep.", mark=cost.mark)
+    return Caution("The sweep is inconclusive.", "Its report says why, and what to do.", cost.mark)
 
 
 def label_of(option: Option, advice: Advice) -> str:
@@ -130,7 +132,7 @@ def _evidence(advice: Advice) -> Table:
     ]
     caption = MARGIN if any(cost.added and cost.added.ci95 for cost in costs) else ""
     if any(option.outcome for option in options):
-        caption = EVIDENCE
+        caption = f"{caption} {EVIDENCE}".strip()
         columns += [
             Column(
                 _chaos_heading("failovers with\ndata loss", advice),

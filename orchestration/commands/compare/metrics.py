@@ -17,9 +17,19 @@ from orchestration.analysis.stats import (
     samples_for,
 )
 from orchestration.findings.configurations import HANDFUL
+from orchestration.findings.distortion import possible_distortion_ms
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.pooled import pooled
-from orchestration.findings.validity import RATE, many_errors_of, refusal, samples_of, worst_status
+from orchestration.findings.validity import (
+    RATE,
+    Refusal,
+    has_enough_samples,
+    is_upper_bound,
+    many_errors_of,
+    refusal,
+    samples_of,
+    worst_status,
+)
 from orchestration.runs.records import response_histogram
 from orchestration.text import count
 
@@ -51,6 +61,9 @@ class MetricValues:
         samples: the successful requests.
         is_short: whether the metric lacks nothing but samples.
         has_failures: whether over 1% of the requests failed.
+        is_slowed: whether it is not valid only because of CPU contention or lag.
+        distortion_ms: how much of a latency may be due to those.
+        has_bad_trial: whether the status of a trial leaves nothing to compare.
     """
 
     values: Sequence[float] = ()
@@ -59,6 +72,13 @@ class MetricValues:
     samples: int = 0
     is_short: bool = False
     has_failures: bool = False
+    is_slowed: bool = False
+    has_bad_trial: bool = False
+    distortion_ms: float = 0.0
+
+    @property
+    def is_bounded(self) -> bool:
+        return self.is_slowed or not self.reason
 
     @property
     def mean(self) -> float | None:
@@ -91,14 +111,11 @@ def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
         figure=latency_figure(trials, name) if name in STATISTICS else None,
         samples=samples_of(trials),
         has_failures=many_errors_of(trials, trials[0].operation) is not None,
+        distortion_ms=possible_distortion_ms(trials, name) if name in STATISTICS else 0.0,
     )
     for part in PERCENTILES_OF.get(name, (name,)):
         if refused := refusal(trials, part):
-            problem = f"has no valid {metric_name(part)}"
-            if refused.because == "stamp":
-                problem = f"has the status {worst_status(trials)}"
-            reason = f"{problem} ({refused.why(trials[0].engine)})"
-            return replace(metric, reason=reason, is_short=refused.because == "samples")
+            return _refused(metric, trials, part, refused)
     if metric.samples < HANDFUL:
         return replace(metric, reason=f"has only {count(metric.samples, 'sample')}", is_short=True)
     if not (values := _values(trials, name)):
@@ -109,6 +126,22 @@ def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
         reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
         return replace(metric, values=values, reason=reason)
     return replace(metric, values=values)
+
+
+def _refused(
+    metric: MetricValues, trials: Sequence[TrialRow], part: str, refused: Refusal
+) -> MetricValues:
+    problem = f"has no valid {metric_name(part)}"
+    if refused.because == "stamp":
+        problem = f"has the status {worst_status(trials)}"
+    reason = f"{problem} ({refused.why(trials[0].engine)})"
+    if refused.because == "samples":
+        return replace(metric, reason=reason, is_short=True)
+    if len(trials) < TRIALS_NEEDED or not is_upper_bound(trials, "mean"):
+        return replace(metric, reason=reason, has_bad_trial=refused.because == "stamp")
+    is_short = metric.samples < HANDFUL or not has_enough_samples(trials, part)
+    is_slowed = not is_short and refused.because != "absent"
+    return replace(metric, reason=reason, is_short=is_short, is_slowed=is_slowed)
 
 
 def chance_factor(base: Sequence[TrialRow], new: Sequence[TrialRow]) -> float:

@@ -37,7 +37,7 @@ from orchestration.report.document import (
     Terms,
     words,
 )
-from orchestration.report.marks import cautions, origin_notes
+from orchestration.report.marks import UPPER_BOUND, cautions, origin_notes
 from orchestration.report.markup import literal
 from orchestration.report.sections import PERCENTILES, name_column
 from orchestration.runs.records import response_histogram
@@ -144,7 +144,9 @@ def _columns(rows: Sequence[Row]) -> list[Column]:
     return [
         name_column("metric", [*map(_name, rows)]),
         *(Column(side, [_value(row, side) for row in rows], rank=1) for side in RUN_COLOURS),
-        Column("change", [percent(m.estimate) if m.change_percent else ABSENT for m in metrics]),
+        Column(
+            "change", [ABSENT if m.verdict == "unknown" else percent(m.estimate) for m in metrics]
+        ),
         words("verdict", [metric.verdict for metric in metrics], tones=TONES),
     ]
 
@@ -199,7 +201,8 @@ def _capped_percent(change: float) -> str:
 
 
 def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Caution]:
-    unknown = [row for row in comparison.rows if row.metric.reason]
+    increases = comparison.unconfirmed_increases
+    unknown = [row for row in comparison.rows if row.metric.reason or row in increases]
     doubtful = {side: [_doubtful(row, side) for row in unknown] for side in runs}
     valid = [
         configuration.key
@@ -213,7 +216,10 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
             if row.key in valid:
                 place += f" ({literal(shortened(row.request)) or row.name})"
             places.append((place, value))
-    yield from cautions(places, runs["NEW"].manifest.engine)
+    marked = cautions(places, runs["NEW"].manifest.engine)
+    if not marked and any(_doubtful(row, side) for row in _main_rows(comparison) for side in runs):
+        marked = [UPPER_BOUND]
+    yield from marked
     yield from origin_notes(_figure(row, side) for row in comparison.rows for side in runs)
     yield from map(Caution, comparison.warnings)
     shared = [configuration.key for configuration in comparison.configurations]
@@ -226,7 +232,7 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
     unexplained = [
         row
         for row, *marks in zip(unknown, *doubtful.values(), strict=True)
-        if row.name in STATISTICS and not (row.request or any(marks))
+        if row.metric.reason and row.name in STATISTICS and not (row.request or any(marks))
     ]
     for reason in dict.fromkeys(row.metric.reason for row in unexplained):
         affected = [row.key for row in unexplained if row.metric.reason == reason]
@@ -235,7 +241,9 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
         min(configuration.trials) == TRIALS_NEEDED for configuration in comparison.configurations
     ):
         yield Caution(f"With {TRIALS_NEEDED} trials, the noise floor is wide.", "Try `--trials 5`.")
-    yield from _one_sided_requests([row for row in unknown if row.request and row.key in valid])
+    yield from _one_sided_requests(
+        [row for row in unknown if row.metric.reason and row.request and row.key in valid]
+    )
     yield from (Caution(note, mark="Note:") for note in comparison.notes)
 
 
@@ -329,7 +337,7 @@ def _reach(metrics: Sequence[MetricChange]) -> tuple[float, float]:
 
 def _draw_change(axes: Axes, row: int, metric: MetricChange) -> None:
     if metric.change_percent is None or metric.floor_percent is None:
-        axes.text(0, row, " unknown", va="center", color=GREY, style="italic")
+        axes.text(0, row, f" {metric.verdict}", va="center", color=GREY, style="italic")
         return
     low, estimate, high = metric.change_percent
     axes.fill_between(both_ways(metric.floor_percent), row - 0.3, row + 0.3, color=PALE, lw=0)

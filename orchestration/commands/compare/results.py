@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
 import msgspec
 from msgspec.structs import asdict, replace
 
-from orchestration.analysis.changes import LARGE_PERCENT, Calibrated, change, judge, noise_floor
-from orchestration.analysis.stats import STATISTICS, effect_of
+from orchestration.analysis.changes import (
+    LARGE_PERCENT,
+    LEAST_PERCENT,
+    Calibrated,
+    change,
+    judge,
+    noise_floor,
+)
+from orchestration.analysis.stats import NEGLIGIBLE_MS, STATISTICS
 from orchestration.commands.compare.metrics import (
     FIGURES,
     SHAPES,
@@ -24,7 +31,8 @@ from orchestration.engines.interface.unknown import (
     known_ack,
 )
 from orchestration.findings.configurations import HANDFUL, configurations_of
-from orchestration.findings.figure import TOO_HIGH, Figure
+from orchestration.findings.figure import Figure
+from orchestration.findings.latencies import added_figure
 from orchestration.findings.validity import (
     RATE,
     many_errors_of,
@@ -36,10 +44,10 @@ from orchestration.findings.wording import hidden_quorum, labels, load_options
 from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.markup import code
 from orchestration.runs.records import ConfigurationKey, TrialStatus
-from orchestration.text import count, exact, fixed, latency_decimals, series, shortened, span
+from orchestration.text import count, exact, fixed, latency_decimals, ms, series, shortened, span
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from orchestration.analysis.changes import Direction
     from orchestration.commands.compare.noise import NoiseFloor
@@ -84,6 +92,7 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
             verdict.
         is_uncompared: whether the verdict is ``unknown`` for a reason that can hide a regression.
         base_figure, new_figure: the figures of a latency, even if they are not valid.
+        tolerated_ms: an increase of a latency up to this size is not large.
     """
 
     base: float | None = None
@@ -97,15 +106,17 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     is_uncompared: bool = False
     base_figure: Figure | None = None
     new_figure: Figure | None = None
+    tolerated_ms: float | None = None
 
     @property
     def estimate(self) -> float:
         """The change in percent; 0 if it is unknown."""
-        return self.change_percent[1] if self.change_percent else 0.0
-
-    @property
-    def is_noisy(self) -> bool:
-        return self.verdict == "within noise" and effect_of(self.change_percent) == "noisy"
+        if self.change_percent:
+            return self.change_percent[1]
+        old, new = self.base_figure, self.new_figure
+        if old and new and old.value and self.verdict != "unknown":
+            return 100 * (new.value / old.value - 1)
+        return 0.0
 
 
 class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_defaults=True):
@@ -199,8 +210,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
         For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
         """
         if self.only_in_base or any(
-            configuration.statuses[0] != "ok" or configuration.lacks_followers
-            for configuration in self.configurations
+            configuration.lacks_followers for configuration in self.configurations
         ):
             return True
         metrics = self.metrics
@@ -234,7 +244,13 @@ def compare(
     """
     base_trials, new_trials = matched_trials(base, new), matched_trials(new, base)
     configurations = [
-        _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
+        _compare_configuration(
+            key,
+            base_trials[key],
+            new_trials[key],
+            calibration,
+            _tolerance(key, base_trials, margin_percent),
+        )
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
     ]
     comparison = Comparison(
@@ -282,12 +298,49 @@ def matched_trials(run: Run, other: Run) -> dict[ConfigurationKey, list[TrialRow
     return {replace(key, **changes): rows for key, rows in trials_by_configuration(run).items()}
 
 
+class _Tolerance(NamedTuple):
+    """Which increases matter in one configuration.
+
+    Attributes:
+        costs_ms: by statistic, what the second k of BASE adds to the first. That is what a sweep is
+            about, so noise is weighed against it.
+        factor: an increase by more is large.
+        steady: the statistics whose increase counts from BASE's value, and not from its interval.
+    """
+
+    margin_percent: float | None
+    is_asynchronous: bool
+    costs_ms: Mapping[str, float]
+    factor: float
+    steady: frozenset[str] = STEADY
+
+    def ms(self, name: str, *, is_marked: bool) -> float:
+        if not (is_marked or self.is_asynchronous):
+            return NEGLIGIBLE_MS
+        return max(NEGLIGIBLE_MS, LARGE_PERCENT / 100 * self.costs_ms.get(name, 0.0))
+
+
+def _tolerance(
+    key: ConfigurationKey,
+    base: Mapping[ConfigurationKey, Sequence[TrialRow]],
+    margin_percent: float | None,
+) -> _Tolerance:
+    first, *others = sorted((other for other in base if other.at(key.k) == key), key=_sort_key)
+    costs_ms = {}
+    for name in STATISTICS if others else ():
+        added = added_figure(base[others[0]], base[first], name)
+        if added and added.is_conclusive:
+            costs_ms[name] = added.value
+    factor = 1 + max(LARGE_PERCENT, margin_percent or 0.0) / 100
+    return _Tolerance(margin_percent, key.k == 0 and bool(others), costs_ms, factor)
+
+
 def _compare_configuration(
     key: ConfigurationKey,
     base: Sequence[TrialRow],
     new: Sequence[TrialRow],
     calibration: NoiseFloor | None,
-    margin_percent: float | None,
+    tolerance: _Tolerance,
 ) -> ConfigurationComparison:
     metrics = {}
     for name in FIGURES:
@@ -295,20 +348,19 @@ def _compare_configuration(
             continue
         restarts = calibration.of(key.k, key.ack, name) if calibration else None
         old, now = values_of(base, name), values_of(new, name)
-        limit = _LargeIncrease(_large_factor(margin_percent), is_steady=name in STEADY)
-        metrics[name] = _compare_metric(name, (old, now), restarts, margin_percent, limit)
+        metrics[name] = _compare_metric(name, old, now, restarts, tolerance)
     return ConfigurationComparison(
         **asdict(key),
         trials=(len(base), len(new)),
         statuses=(worst_status(base), worst_status(new)),
         figures=metrics,
-        requests=_compare_requests(base, new, margin_percent),
+        requests=_compare_requests(base, new, tolerance),
         lacks_followers=any(row.parity.absent for row in (*base, *new)),
     )
 
 
 def _compare_requests(
-    base: Sequence[TrialRow], new: Sequence[TrialRow], margin_percent: float | None
+    base: Sequence[TrialRow], new: Sequence[TrialRow], tolerance: _Tolerance
 ) -> dict[str, dict[str, MetricChange]]:
     """Compare each request name, without a calibration, which has measured other requests."""
     if base[0].is_custom != new[0].is_custom:
@@ -318,15 +370,15 @@ def _compare_requests(
         old, now = ([with_headline(row, name) for row in rows] for rows in (base, new))
         if not samples_of(old) and not samples_of(now) and many_errors_of(old, name):
             continue  # it never succeeded, so nothing about it can have got worse
-        factor = max(_large_factor(margin_percent), chance_factor(old, now))
+        factor = max(tolerance.factor, chance_factor(old, now))
+        of_request = tolerance._replace(factor=factor, steady=frozenset({"mean"}))
         metrics = {}
         for statistic in STATISTICS:
             values = values_of(old, statistic), values_of(now, statistic)
-            limit = _LargeIncrease(factor, is_steady=statistic == "mean")
-            metric = _compare_metric(statistic, values, None, margin_percent, limit)
+            metric = _compare_metric(statistic, *values, None, of_request)
             if _is_short_by_chance(*values):
                 metric = replace(metric, is_uncompared=False)
-            if statistic == "mean" or metric.base is not None or metric.new is not None:
+            if statistic == "mean" or any(each.values or each.is_slowed for each in values):
                 metrics[statistic] = metric
         requests[name] = metrics
     return requests
@@ -357,57 +409,90 @@ def _different_rates(base: Run, new: Run) -> str:
     return f"{problem} Repeat {higher} with {code(options)}."
 
 
-def _large_factor(margin_percent: float | None) -> float:
-    return 1 + max(LARGE_PERCENT, margin_percent or 0.0) / 100
-
-
-class _LargeIncrease(NamedTuple):
-    """The noise of NEW excuses nothing, because a regression can consist of stalls."""
-
-    factor: float
-    is_steady: bool
-
-    def is_seen(self, name: str, base: MetricValues, new: MetricValues) -> bool:
-        if name == RATE:
-            return bool(base.mean and new.mean and base.mean > self.factor * new.mean)
-        if base.figure is None or new.figure is None:
-            return False
-        is_ceiling = base.figure.mark == TOO_HIGH and new.figure.is_valid
-        usual_ms = base.figure.value if self.is_steady or is_ceiling else base.figure.bounds.most
-        return new.figure.value > self.factor * usual_ms
-
-
 def _compare_metric(
     name: str,
-    values: tuple[MetricValues, MetricValues],
+    base: MetricValues,
+    new: MetricValues,
     restarts: Calibrated | None,
-    margin_percent: float | None,
-    large: _LargeIncrease,
+    tolerance: _Tolerance,
 ) -> MetricChange:
-    base, new = values
     metric = MetricChange(
-        base=base.mean,
-        new=new.mean,
-        is_large=large.is_seen(name, base, new),
-        base_figure=base.figure,
-        new_figure=new.figure,
+        base=base.mean, new=new.mean, base_figure=base.figure, new_figure=new.figure
     )
+    if base.figure and new.figure:
+        metric = _with_size(metric, name, base, new, tolerance)
+    elif name == RATE and base.mean and new.mean:
+        metric = replace(metric, is_large=base.mean > tolerance.factor * new.mean)
     runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
-    if reasons := [f"{run} {each.reason}" for run, each in runs.items() if each.reason]:
-        is_uncompared = base.mean is not None or new.has_failures
-        return replace(metric, reason=", and ".join(reasons), is_uncompared=is_uncompared)
+    if reason := ", and ".join(f"{run} {each.reason}" for run, each in runs.items() if each.reason):
+        if base.is_bounded and new.is_bounded:
+            return _compare_bounds(metric, reason, tolerance)
+        is_expected = base.mean is not None or base.is_slowed
+        is_uncompared = is_expected or base.has_bad_trial or new.has_failures
+        return replace(metric, reason=reason, is_uncompared=is_uncompared)
     trials = len(base.values), len(new.values)
     measured = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
     floor = noise_floor(base.values, new.values, restarts)
     # Without a calibration a restart may change a metric by more than the margin.
-    verdict = _verdict(name, judge(measured, floor.percent, margin_percent if restarts else None))
+    margin_percent = tolerance.margin_percent if restarts else None
+    verdict = _verdict(name, judge(measured, floor.percent, margin_percent))
+    is_unclear = _is_excused(base, new, tolerance) if verdict in WORSE else metric.is_large
     return replace(
         metric,
         change_percent=(measured.low, measured.estimate, measured.high),
         floor_percent=floor.percent,
         floor_source=floor.source,
-        verdict="unclear" if metric.is_large and verdict not in WORSE else verdict,
+        verdict="unclear" if is_unclear else verdict,
     )
+
+
+def _with_size(
+    metric: MetricChange, name: str, base: MetricValues, new: MetricValues, tolerance: _Tolerance
+) -> MetricChange:
+    """Add whether the increase of a latency is large, or could be if BASE had been idle.
+
+    The noise of NEW excuses nothing, because a regression can consist of stalls.
+    """
+    old, now = cast("Figure", base.figure), cast("Figure", new.figure)
+    tolerated_ms = tolerance.ms(name, is_marked=bool(old.mark or now.mark))
+
+    def is_large(from_ms: float) -> bool:
+        return now.value > max(tolerance.factor * from_ms, from_ms + tolerated_ms)
+
+    is_steady = name in tolerance.steady
+    usual_ms = old.value if is_steady else old.bounds.most
+    return replace(
+        metric,
+        tolerated_ms=tolerated_ms,
+        is_large=is_large(usual_ms),
+        is_uncompared=is_steady and base.is_slowed and is_large(usual_ms - base.distortion_ms),
+    )
+
+
+def _compare_bounds(metric: MetricChange, reason: str, tolerance: _Tolerance) -> MetricChange:
+    """Compare a metric of which CPU contention or lag has marked at least one side."""
+    if not (metric.base_figure and metric.new_figure):
+        # A shape follows from its percentiles, and the whole load was served.
+        return replace(metric, reason=reason)
+    old, new = metric.base_figure.bounds, metric.new_figure.bounds
+    if new.least > tolerance.factor * old.most + NEGLIGIBLE_MS:
+        return replace(metric, verdict="slower", is_uncompared=False)
+    if old.least > tolerance.factor * new.most + NEGLIGIBLE_MS:
+        return replace(metric, verdict="faster")
+    if metric.is_large:
+        return replace(metric, verdict="unclear", is_uncompared=False)
+    if metric.is_uncompared:
+        return replace(metric, reason=reason)
+    return replace(metric, verdict="within noise")
+
+
+def _is_excused(base: MetricValues, new: MetricValues, tolerance: _Tolerance) -> bool:
+    """Whether a significant increase is negligible at k=0, or a busier machine can explain it."""
+    if not (base.figure and new.figure):
+        return False
+    negligible_ms = NEGLIGIBLE_MS if tolerance.is_asynchronous else 0.0
+    increase_ms = new.figure.value - base.figure.value
+    return increase_ms <= max(negligible_ms, new.distortion_ms - base.distortion_ms)
 
 
 def _verdict(name: str, outcome: Direction) -> ChangeVerdict:
@@ -430,7 +515,9 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         if known_ack(run.manifest.ack) is None and base.manifest.ack != new.manifest.ack:
             yield f"The acknowledgment level of {name} is unknown, so the levels may differ."
     means = [row.metric for row in comparison.rows if row.is_overall_mean]
-    if floors := sorted(metric.floor_percent for metric in means if metric.floor_percent):
+    floors = sorted(metric.floor_percent for metric in means if metric.floor_percent)
+    is_open = comparison.unconfirmed_increases or any(map(_has_worsened, comparison.rows))
+    if floors and (is_open or comparison.margin_percent is not None):
         smallest = span(
             percent(floor, sign=False) if floor < HUGE_PERCENT else "over 1,000%"
             for floor in (floors[0], floors[-1])
@@ -489,12 +576,11 @@ def _unconfirmed(increases: Sequence[Row]) -> Iterator[str]:
     row = max(increases, key=lambda row: (row.is_overall_mean, abs(row.metric.estimate)))
     old, new = row.metric.base_figure, row.metric.new_figure
     if old and new:
-        decimals = latency_decimals([old.value, new.value])
-        moved = f"rose from {old.text(decimals)} to {new.text(decimals)} ms"
+        moved = f"rose {_from_to(old, new)}"
     else:
         moved = f"fell from {fixed(row.metric.base, 1)} to {fixed(row.metric.new, 1)}/s"
     yield f"NEW may be worse: the {_subject(row)} {moved}."
-    yield "The runs cannot confirm that, so run more or longer trials."
+    yield "That is inconclusive, so run more or longer trials."
 
 
 def _headline(comparison: Comparison) -> Iterator[str]:
@@ -505,14 +591,12 @@ def _headline(comparison: Comparison) -> Iterator[str]:
     if increases:
         yield from _unconfirmed(increases)
     elif comparison.has_uncompared_metrics and not comparison.has_regression:
-        yield "A regression cannot be ruled out, because valid results are missing."
+        yield "The comparison is inconclusive, because valid results are missing."
     if not metrics:
         yield "No metric of NEW can be compared with BASE."
     elif row := most_important_change(comparison.rows):
-        size = percent(abs(row.metric.estimate), sign=False)
-        direction = "higher" if row.metric.estimate > 0 else "lower"
         worse, better = (sum(map(verdicts.count, group)) or "none" for group in (WORSE, BETTER))
-        yield f"The {_subject(row)} is {size} {direction} in NEW."
+        yield f"The {_change(row)}."
         yield f"Of {total}, {worse} got worse and {better} improved."
     elif increases:
         return
@@ -520,9 +604,59 @@ def _headline(comparison: Comparison) -> Iterator[str]:
         yield f"No change is confirmed in the other {total}."
     elif {*verdicts} == {"no change"}:
         yield f"Nothing changed by more than {exact(comparison.margin_percent or 0)}%."
-    elif unsure := sum(metric.is_noisy or metric.verdict == "unclear" for metric in metrics):
-        is_noisy = 2 * unsure > len(metrics)
-        yield "The runs are too noisy to compare." if is_noisy else "No change is confirmed."
-        yield f"Noise could hide a change in {unsure} of {total}; run more or longer trials."
     else:
-        yield "No change was detected."
+        yield from _nothing_found(comparison)
+
+
+def _nothing_found(comparison: Comparison) -> Iterator[str]:
+    """Say what was found, and then what could have been missed."""
+    means = [row for row in comparison.rows if row.is_overall_mean]
+    old, new = means[-1].metric.base_figure, means[-1].metric.new_figure
+    if risen := [row for row in comparison.rows if _has_worsened(row)]:
+        row = max(risen, key=lambda row: abs(row.metric.estimate))
+        yield f"No regression is confirmed, although the {_change(row)}."
+    elif old and new:
+        yield f"No regression was found: the {_subject(means[-1])} went {_from_to(old, new)}."
+    else:
+        yield "No regression was found."
+    if not (means := [row for row in means if row.metric.verdict != "unknown"]):
+        return
+    places = (f"{ms(_hidden_ms(row.metric))} at {row.quorum}" for row in _extremes(means))
+    yield f"An increase in the mean of about {series(places, 'or')} could have been missed."
+
+
+def _has_worsened(row: Row) -> bool:
+    """Whether a metric is significantly worse, but by no more than a restart can explain."""
+    metric = row.metric
+    if metric.verdict != "unclear" or not (metric.base and metric.new):
+        return False
+    if row.name == RATE:
+        return metric.estimate < -LEAST_PERCENT
+    return row.name in STATISTICS and metric.new - metric.base > (metric.tolerated_ms or 0.0)
+
+
+def _change(row: Row) -> str:
+    size = percent(abs(row.metric.estimate), sign=False)
+    return f"{_subject(row)} is {size} {'higher' if row.metric.estimate > 0 else 'lower'} in NEW"
+
+
+def _extremes(means: Sequence[Row]) -> list[Row]:
+    """Return the smallest k, which has a scale of its own, and the least certain other one."""
+    first, *others = means
+    return [first, max(others, key=lambda row: _hidden_ms(row.metric))] if others else [first]
+
+
+def _hidden_ms(metric: MetricChange) -> float:
+    """Return the largest increase of a latency that fits the runs, or that was tolerated."""
+    old, new = metric.base_figure, metric.new_figure
+    if not (old and new):
+        return 0.0
+    most_ms = new.bounds.most - old.bounds.least
+    if metric.change_percent:
+        most_ms = old.value * metric.change_percent[2] / 100
+    return max(most_ms, metric.tolerated_ms or 0.0)
+
+
+def _from_to(old: Figure, new: Figure) -> str:
+    decimals = latency_decimals([old.value, new.value])
+    return f"from {old.text(decimals)} to {new.text(decimals)} ms"

@@ -25,9 +25,9 @@ from orchestration.config.scenario import (
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.findings import wording
 from orchestration.findings.foreseen import foreseen
-from orchestration.findings.keeping_up import was_cpu_withheld
+from orchestration.findings.full_machine import was_cpu_withheld
+from orchestration.findings.slo import check_slo, for_slo
 from orchestration.findings.threshold_results import why_no_request
-from orchestration.findings.validity import check_slo, for_slo
 from orchestration.runner.benchmark import begin, resolve, run_benchmark
 from orchestration.runner.burn_in import check_workload_runs
 from orchestration.runner.output import print_plan
@@ -36,6 +36,7 @@ from orchestration.runs.folder import SATURATE
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_problem
 from orchestration.text import count, exact, ms
+from orchestration.trials.delivery import has_kept_up
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -271,7 +272,7 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
         duration_s=duration_of(scenario, rate_per_s),
     )
     row = measurement.run(trial)
-    if was_cpu_withheld(row) and not is_rough(row) and check_slo(row, goal.threshold) != "met":
+    if was_cpu_withheld(row) and not has_kept_up(row) and not is_rough(row):
         measurement.set_aside(trial, row)
         row = measurement.run(replace(trial, attempt=measurement.repeats[trial] + 1))
     measurement.keep(row)

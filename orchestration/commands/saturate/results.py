@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from orchestration.analysis import search
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.search import Attempt, Finding
-from orchestration.analysis.stats import FIGURES, Effect, effect_of
+from orchestration.analysis.stats import STATISTICS, Effect, effect_of
 from orchestration.config.thresholds import nouns_of
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -23,10 +23,10 @@ from orchestration.engines.interface.unknown import (
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
 from orchestration.findings.figure import UNRELIABLE, Figure
-from orchestration.findings.keeping_up import is_machine_full
-from orchestration.findings.latencies import latency_figure
+from orchestration.findings.full_machine import is_full, is_machine_full
+from orchestration.findings.slo import check_slo, for_slo, may_meet_when_idle
 from orchestration.findings.threshold_results import why_no_request
-from orchestration.findings.validity import check_slo, for_slo
+from orchestration.findings.validity import latency_refusal
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code
@@ -72,6 +72,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
         response_ms: the latency of all requests at this rate, if it is not a lower bound.
         shown_ms: as in a sweep's configuration.
         is_machine_full: whether each trial of scheduled tasks that missed the SLO lacked CPU time.
+        may_meet_when_idle: whether CPU contention and lag can explain each trial that missed it.
     """
 
     rate: float
@@ -86,6 +87,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     response_ms: TrialLatency
     shown_ms: dict[str, Figure] = {}
     is_machine_full: bool = False
+    may_meet_when_idle: bool = False
 
     def breach(self, objective: Threshold) -> Figure | None:
         """Return the latency of all requests at this rate, if its value misses the SLO."""
@@ -163,7 +165,7 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
             return "generator"
         # A worse status hides contention at the failed rate, so the sustained rate counts too.
         statuses = {point.status for point in (self.point, above) if point}
-        is_busy = above.is_machine_full or (above.busy or 0.0) >= BUSY
+        is_busy = above.is_machine_full or is_full(above.busy) or above.may_meet_when_idle
         return "machine" if is_busy or "machine-bound" in statuses else ""
 
 
@@ -317,13 +319,6 @@ def _point(
 ) -> Point:
     trials = [row for row in rows if configuration.has(row)]
     unmet = [row for row in trials if check_slo(row, objective) != "met"]
-    # CPU contention invalidates no latency here: it may be the limit that the search looks for.
-    valid = [replace(row, status="ok") if row.status == "machine-bound" else row for row in trials]
-    values_ms = {
-        name: figure.value
-        for name in FIGURES
-        if (figure := latency_figure(valid, name)) and figure.is_valid
-    }
     return Point(
         rate=configuration.rate or 0.0,
         achieved_rate=configuration.achieved_rate,
@@ -334,10 +329,25 @@ def _point(
         errors=configuration.errors,
         store_cpu_us=_median(row.machine.store_cpu_us for row in trials),
         busy=_median(row.machine.busy for row in trials),
-        response_ms=TrialLatency(**values_ms),
+        response_ms=_latency_despite_contention(configuration, trials),
         shown_ms=configuration.shown_ms,
         is_machine_full=bool(unmet) and all(map(is_machine_full, unmet)),
+        may_meet_when_idle=bool(unmet) and all(may_meet_when_idle(row, objective) for row in unmet),
     )
+
+
+def _latency_despite_contention(
+    configuration: Configuration, trials: Sequence[TrialRow]
+) -> TrialLatency:
+    """CPU contention may be the limit that the search looks for."""
+    if any(row.status not in {"ok", "machine-bound"} for row in trials):
+        return TrialLatency()
+    shown = configuration.shown_ms
+    measured = [name for name in STATISTICS if name in shown]
+    names = [name for name in measured if not latency_refusal(trials, name)]
+    if "max" in shown and measured[-1] in names:
+        names.append("max")
+    return TrialLatency(**{name: shown[name].value for name in names})
 
 
 def _median(values: Iterable[float | None]) -> float | None:
@@ -479,8 +489,8 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
 # --------------------------------------------------------------------------------------------------
 # The results in words.
 
-# The cores count as busy at this utilization or above: processes then wait for a free core.
-BUSY = 0.9
+# The released wording of `ended_by` calls this utilization "all cores". It decides nothing.
+ROUNDED_TO_ALL = 0.9
 LAGS = frozenset({Code.GENERATOR_CPU, Code.SEND_LAG})
 ANSWERS: Mapping[str, str] = {
     "met": "SLO met",
@@ -630,7 +640,7 @@ def ended_by(point: Point, manifest: Manifest) -> str:
 
 def _cores_in_use(busy: float, cores: int | None) -> str:
     """Return "both cores busy" or "60% of 8 cores busy"."""
-    if busy < BUSY or not cores:
+    if busy < ROUNDED_TO_ALL or not cores:
         return f"{busy:.0%} of {count(cores, 'core') if cores else 'all cores'} busy"
     return {1: "its core busy", 2: "both cores busy"}.get(cores, f"all {cores} cores busy")
 

@@ -6,10 +6,10 @@ from typing import Final
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep.headline import same_except_k
 from orchestration.commands.sweep.next_command import suggest
-from orchestration.commands.sweep.results import Summary
+from orchestration.commands.sweep.results import Summary, has_conclusive_cost
 from orchestration.findings import causes, wording
-from orchestration.findings.configurations import Configuration, measured_ms, valid_among
-from orchestration.findings.figure import TOO_HIGH, UNRELIABLE
+from orchestration.findings.configurations import Configuration, measured_ms
+from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.load.contract.silences import SHORTEST_STALL_MS
@@ -30,14 +30,16 @@ REPLICA_NOTES: Final = frozenset(
     {Code.KEYS_DIFFER, Code.REPLICA_DIFFERS, Code.REPLICA_BEHIND, Code.REPLICA_UNCHECKED}
 )
 # The usual remedies of these reasons are guesses, which give way to that of the measured cause.
-GUESSED: Final = (Code.CPU_CONTENTION, Code.BACKLOG, Code.LAG_SHARE, Code.GENERATOR_CPU)
+GUESSED: Final = (
+    Code.CPU_CONTENTION,
+    Code.BACKLOG,
+    Code.LAG_SHARE,
+    Code.GENERATOR_CPU,
+    Code.LOAD_NOT_DELIVERED,
+)
 # A read that takes more than this share of the longest catch-up time misses many stale copies.
 LATE_SHARE: Final = 0.25
-DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
-HARMLESS: Final = Caution(
-    "CPU contention or lag made these values too high. The added latency is still valid.",
-    mark=TOO_HIGH,
-)
+DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "noise between trials"}
 
 
 def status(run: Run, summary: Summary) -> Judgement:
@@ -47,8 +49,7 @@ def status(run: Run, summary: Summary) -> Judgement:
     doubtful = [
         configuration.key
         for configuration in configurations
-        if _is_doubtful(configurations, configuration, "mean")
-        or configuration.kept_up == "doubtful"
+        if _is_doubtful(summary, configuration) or configuration.kept_up == "doubtful"
     ]
     keys = [configuration.key for configuration in configurations]
     if overloaded := [each.key for each in configurations if each.kept_up == "no"]:
@@ -60,7 +61,7 @@ def status(run: Run, summary: Summary) -> Judgement:
     elif summary.doubt:
         text = f"inconclusive ({DOUBTS[summary.doubt]})"
     elif doubtful:
-        text = f"doubtful latency at {wording.listed(doubtful, among=keys)}"
+        text = f"inconclusive at {wording.listed(doubtful, among=keys)}"
     elif _has_hidden_costs(configurations):
         text = "inconclusive (busy machine)"
     else:
@@ -68,15 +69,14 @@ def status(run: Run, summary: Summary) -> Judgement:
     return Judgement("Measurement", text, "doubtful")
 
 
-def _is_doubtful(
-    configurations: Sequence[Configuration], configuration: Configuration, statistic: str
-) -> bool:
-    """Whether a statistic is distorted by enough to change a difference between values of k."""
-    baseline, *others = same_except_k(configurations, configuration)
-    compared = (others or [configuration]) if configuration is baseline else [configuration]
-    return statistic not in valid_among(configuration.shown_ms) and not all(
-        statistic in valid_among(other.added_ms) for other in compared
-    )
+def _is_doubtful(summary: Summary, configuration: Configuration) -> bool:
+    """Whether a mark leaves a question of the sweep open: its thresholds, or else the cost of k."""
+    mean = configuration.shown_ms.get("mean")
+    if mean and (mean.is_valid or (mean.is_bounded and summary.result in {"passed", "failed"})):
+        return False
+    baseline, *others = same_except_k(summary.configurations, configuration)
+    compared = others if others and configuration.key == baseline.key else [configuration]
+    return not all(map(has_conclusive_cost, compared))
 
 
 def _has_hidden_costs(configurations: Sequence[Configuration]) -> bool:
@@ -111,41 +111,43 @@ def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
         yield Caution(cause, mark=label)
 
 
+def causes_of_marks(
+    run: Run, configurations: Sequence[Configuration], summary: Summary
+) -> list[Caution]:
+    """Return one note per cause, whether or not it affects the answer."""
+    values: list[tuple[str, Figure | None]] = []
+    for label, configuration in labeled(configurations):
+        values += [(label, figure) for figure in measured_ms(configuration).values()]
+        if run.manifest.custom or configuration.k == summary.main_k:
+            requests = configuration.operations.values()
+            values += [(label, request.shown_ms.get("mean")) for request in requests]
+    return marks.cautions(values, run.manifest.engine, remedied=GUESSED)
+
+
 def _marks(
     run: Run, configurations: Sequence[Configuration], summary: Summary
 ) -> Iterator[Caution]:
-    is_by_request = run.manifest.custom and any(
-        len(configuration.operations) > 1 for configuration in configurations
-    )
-    values, matters = [], False
-    for label, configuration in labeled(configurations):
-        for statistic in configuration.shown_ms.keys() & STATISTICS:
-            values.append((label, configuration.shown_ms[statistic]))
-            matters |= _is_doubtful(configurations, configuration, statistic)
-        values += [(label, figure) for figure in configuration.rough_ms.values()]
-        for request in (
-            configuration.operations.values()
-            if is_by_request or configuration.k == summary.main_k
-            else ()
-        ):
-            if mean := request.shown_ms.get("mean"):
-                values.append((label, mean))
-                matters |= bool((request.shown_cost_ms or mean).mark)
-    warnings = marks.cautions(values, run.manifest.engine, remedied=GUESSED)
-    if warnings and not matters:
-        yield HARMLESS
-    elif warnings:
+    warnings = causes_of_marks(run, configurations, summary)
+    undecided = {
+        check.k
+        for outcome in summary.thresholds
+        for check in outcome.checks
+        if check.status == "unknown" and check.figure and check.figure.mark not in {"", TOO_LOW}
+    }
+    doubtful = [
+        each for each in configurations if each.k in undecided or _is_doubtful(summary, each)
+    ]
+    if warnings and doubtful:
         if causes.were_others_running(run.rows, run.manifest.machine):
-            yield Caution("Other programs used much of the CPU time.", "Stop them first.")
-        is_distorted = any(
-            configuration.status != "invalid"
-            and _is_doubtful(configurations, configuration, "mean")
-            for configuration in configurations
-        )
+            yield Caution("Other programs used much of the CPU time.")
         yield from warnings
         # The main result needs no remedy then, so the report does not end with a command.
-        if is_distorted and not summary.advice:
+        if not summary.advice and any(each.status != "invalid" for each in doubtful):
             yield Caution(suggest(run, configurations).as_sentences(), mark="Note:")
+    else:
+        yield from dict.fromkeys(
+            marks.UPPER_BOUND if each.mark == TOO_HIGH else each for each in warnings
+        )
     if _has_hidden_costs(configurations):
         yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)
 

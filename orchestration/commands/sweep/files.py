@@ -15,7 +15,7 @@ from orchestration.engines.interface.replica_check import worst_check
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
 from orchestration.findings.configurations import measured_ms, response_times, valid_among
-from orchestration.findings.validity import has_failed
+from orchestration.findings.slo import has_failed
 from orchestration.report import sections
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render

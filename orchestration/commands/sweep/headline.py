@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from statistics import fmean
+from statistics import fmean, median_low
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.guarantees import majority_quorum
@@ -31,7 +31,9 @@ from orchestration.text import (
     exact,
     fixed,
     latency_decimals,
+    ms,
     plural,
+    series,
     shortened,
 )
 
@@ -41,6 +43,10 @@ if TYPE_CHECKING:
     from orchestration.findings.configurations import Configuration
     from orchestration.findings.keeping_up import KeptUp
     from orchestration.runs.records import Manifest, Run, TrialRow
+
+
+# One trial had a pause if its slowest request took this many times as long as that of most trials.
+PAUSE_RATIO = 3.0
 
 
 def page_decimals(configurations: Sequence[Configuration]) -> int:
@@ -108,17 +114,40 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     elif main.is_handful and main.headline_ok:
         requests = count(main.headline_ok, noun)
         return f"Only {requests} succeeded when {action}, which is too few for a result", ""
-    trials = [row for row in run.rows if main.has(row)]
     was_run = not is_derived(run, main.k)
-    latency = _latency(action, f"mean latency of {subject}", *results, baseline.k, was_run=was_run)
+    latency = _latency(action, subject, *results, baseline.k, was_run=was_run)
     if not was_run:
-        latency += f", as derived from {count(len(trials), 'trial')} at k=0"
+        latency += f", as derived from {count(main.trials, 'trial')} at k=0"
+    if leading_statistic(results[0]) != "mean":
+        return latency, _why_not_the_mean(run, [baseline, main])
+    return latency, _load_sentence(run, main, baseline)
+
+
+def _load_sentence(run: Run, main: Configuration, baseline: Configuration) -> str:
+    trials = [row for row in run.rows if main.has(row)]
+    noun = wording.request_noun(run.manifest)
     if run.manifest.settings.workload == "seed":  # its delays are not those of other sweeps
-        return latency, f"The load was {wording.load(trials[0])}, with {wording.delays(trials[0])}"
+        return f"The load was {wording.load(trials[0])}, with {wording.delays(trials[0])}"
     if change := throughput_change(trials, [row for row in run.rows if baseline.has(row)]):
-        return latency, _throughput(change, noun)
+        return _throughput(change, noun)
     delays = f", with {wording.delays(trials[0])}" if any(trials[0].delay_ms or ()) else ""
-    return latency, f"The load was {_load(trials[0], main, noun)}{delays}"
+    return f"The load was {_load(trials[0], main, noun)}{delays}"
+
+
+def leading_statistic(result: Configuration | Operation) -> str:
+    """Return the mean, unless only the median shows what k costs, as after a single pause."""
+    is_mean_inconclusive = latency_effect(result, "mean") in {"noisy", "untested"}
+    return "p50" if is_mean_inconclusive and latency_effect(result, "p50") == "higher" else "mean"
+
+
+def _why_not_the_mean(run: Run, configurations: Sequence[Configuration]) -> str:
+    pauses = []
+    for configuration in configurations:
+        slowest_ms = [row.response_ms.max or 0.0 for row in run.rows if configuration.has(row)]
+        if max(slowest_ms) > PAUSE_RATIO * median_low(slowest_ms):
+            pauses.append(f"{ms(max(slowest_ms))} at k={configuration.k}")
+    cause = f", because of a pause of {series(pauses)}" if pauses else ""
+    return f"The change in the mean is inconclusive{cause}"
 
 
 def _action(k: SeenQuorum, ack: str, manifest: Manifest) -> str:
@@ -162,7 +191,7 @@ def _overload(run: Run, configurations: Sequence[Configuration]) -> tuple[str, s
     if behind is starved:
         where = format_quorums(each.k for each in starved)
         cause = "this machine's CPUs were overloaded"
-        return f"It is not known whether k={where} sustains {rate}, because {cause}", ""
+        return f"Whether k={where} sustains {rate} is inconclusive, because {cause}", ""
     title = f"{named(behind, 'may', 'may')} not sustain {rate}, because a backlog grew"
     if failing:
         title = f"{named(behind, 'does', 'do')} not sustain {rate}"
@@ -195,16 +224,17 @@ def many_failures(run: Run, configurations: Sequence[Configuration]) -> str:
 
 def _latency(
     action: str,
-    metric: str,
+    subject: str,
     main: Configuration | Operation,
     baseline: Configuration | Operation,
     base_k: int,
     *,
     was_run: bool,
 ) -> str:
-    new = main.shown_ms.get("mean")
-    old = baseline.shown_ms.get("mean")
-    cost = main.shown_cost_ms
+    statistic = leading_statistic(main)
+    metric = f"{'mean' if statistic == 'mean' else 'median'} latency of {subject}"
+    new, old = main.shown_ms.get(statistic), baseline.shown_ms.get(statistic)
+    cost = main.added_ms.get(statistic)
     if new is None:
         return f"No latency could be measured when {action}"
     decimals = latency_decimals(shown.value for shown in (new, old) if shown)
@@ -212,9 +242,7 @@ def _latency(
     if cost is None:
         return f"The {metric} is {after} ms when {action}"
     span = f"from {before}{f' ms at k={base_k}' if base_k else ''} to {after} ms"
-    if cost.mark:
-        return f"In a distorted measurement, {action} took the {metric} {span}"
-    effect = latency_effect(main, "mean")
+    effect = latency_effect(main, statistic) if cost.is_conclusive else "noisy"
     opening = action[0].upper() + action[1:]  # `capitalize` would change WAIT to lower case
     if effect == "untested" and not was_run:
         return f"{opening} takes the {metric} {span}"
@@ -222,7 +250,7 @@ def _latency(
         "higher": f"{opening} raises the {metric} {span}",
         "lower": f"{opening} lowers the {metric} {span}",
         "none": f"{opening} has no measurable effect on the {metric} ({after} ms)",
-        "noisy": f"The trials are too noisy to tell how {action} changes the {metric} ({after} ms)",
+        "noisy": f"{opening} took the {metric} {span}, but that change is inconclusive",
         "untested": f"In a single trial, {action} took the {metric} {span}",
     }[effect]
 
@@ -236,7 +264,7 @@ def _throughput(change: ThroughputChange, noun: str) -> str:
         "higher": f"Throughput rises {span}",
         "lower": f"Throughput falls {span}",
         "none": f"Throughput stays at {after}",
-        "noisy": f"Throughput ({after}) is too noisy to compare",
+        "noisy": f"Throughput went {span}, which is inconclusive",
         "untested": f"Throughput went {span}",
     }[effect_of(change.ci95)]
 

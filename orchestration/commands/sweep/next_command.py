@@ -27,6 +27,7 @@ from orchestration.load.contract.passwords import has_password
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
 from orchestration.runner.pilot import duration_at
 from orchestration.runs.reasons import Code
+from orchestration.trials.delivery import was_delivered
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -40,9 +41,7 @@ QUIET_SHARE: Final = 0.1
 LEAST_RATE: Final = 30.0  # three MongoDB members keep two cores busy at 100/s
 RATE_CEILINGS: Final = (260.0, LEAST_RATE)
 USER_CEILINGS: Final = (4, 1)
-CANNOT_MEASURE: Final = (
-    "Unless other programs were running, this machine cannot measure this without distortion."
-)
+CANNOT_MEASURE: Final = "This machine cannot measure that more exactly."
 
 
 def suggest(
@@ -127,6 +126,8 @@ def _why_no_command(run: Run) -> str:
         return ""  # the warning has the remedy
     if any(row.status == "saturated" for row in run.rows):
         return "The cluster cannot sustain this rate, so it has no steady latency."
+    if causes.were_others_running(run.rows, run.manifest.machine):
+        return "Repeat the sweep on an idle machine."
     if run.manifest.cluster.attached:
         return CANNOT_MEASURE
     return f"{CANNOT_MEASURE} That would take more cores, or a cluster with longer link delays."
@@ -185,7 +186,7 @@ def _quiet_rate(run: Run, configurations: Sequence[Configuration]) -> float:
     if used := fmean(map(causes.cores_used, run.rows)):
         highest = fmean(row.achieved_rate or 0.0 for row in run.rows) * cores / used
     # Idle cores allow no higher rate if a disk, a link or the locks of a user's workload limit it.
-    reached = [row.achieved_rate for row in run.rows if causes.has_fallen_behind(row)]
+    reached = [row.achieved_rate for row in run.rows if row.rate and not was_delivered([row])]
     reached += [result.throughput.rate for result in configurations if result.throughput]
     halves = [max(1.0, rate // 2) for rate in reached if rate]
     return min([max(LEAST_RATE, round(QUIET_SHARE * highest, -1)), *halves])

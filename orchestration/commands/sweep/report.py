@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep import derived, requests, results, stale_keys, tables
-from orchestration.commands.sweep.cautions import cautions, status
+from orchestration.commands.sweep.cautions import causes_of_marks, cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
 from orchestration.commands.sweep.files import files
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
@@ -79,7 +79,12 @@ def document(run: Run, summary: Summary) -> Document:
     judgements = [status(run, summary)]
     if summary.result:
         judgements.insert(
-            0, Judgement("Thresholds", summary.result, sections.TONES[summary.result])
+            0,
+            Judgement(
+                "Thresholds",
+                threshold_results.in_words(summary.result),
+                sections.TONES[summary.result],
+            ),
         )
     return Document(
         name=summary.run,
@@ -116,6 +121,13 @@ def document(run: Run, summary: Summary) -> Document:
             ),
             stale_keys.keys_table(run, configurations),
             tables.intervals_table(configurations),
+            Prose(
+                heading="Marked values",
+                paragraphs=[
+                    f"{note.cause} {note.remedy}".strip()
+                    for note in causes_of_marks(run, configurations, summary)
+                ],
+            ),
             limits(run),
             sections.acknowledgment(run),
             method(run),
@@ -142,7 +154,9 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
         yield Result("Catch-up", f"{time_ms} ms at k={main.k}, {meaning}")
     yield from _measured_time(run, summary)
     for outcome in summary.thresholds:
-        word = "FAILED" if outcome.status == "breached" else outcome.status
+        word = (
+            "FAILED" if outcome.status == "breached" else threshold_results.in_words(outcome.status)
+        )
         value = threshold_results.finding(outcome)
         verdict = f"{word}: {literal(outcome.text)}"
         name = MEASURES[outcome.unit]
@@ -154,14 +168,13 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
 
 
 def _measured_time(run: Run, summary: Summary) -> Iterator[Result]:
-    """No interval covers a stall that the run did not meet."""
     times_s = sorted(configuration.measured_s for configuration in summary.configurations)
     if times_s and times_s[0]:
         measured = span(exact(round(time_s, 1)) for time_s in (times_s[0], times_s[-1]))
         where = "at k=0" if run.manifest.settings.is_quick else "at each k"
         if wording.hidden_quorum(run.manifest):
             where = "in total"
-        yield Result("Measured", f"{measured} s {where}, so a rarer stall may not show")
+        yield Result("Measured", f"{measured} s {where}")
 
 
 OPEN_LOOP: Final = (
@@ -185,7 +198,8 @@ def method(run: Run) -> Terms:
     terms = {
         "Latency": CLOSED_LOOP if any(row.users for row in run.rows) else OPEN_LOOP,
         "Trials": f"{order} Each statistic is that of all requests at a k. Its interval follows "
-        "from how much the trials differ, and a difference compares the trials of a block.",
+        "from how much the trials differ, and a difference compares the trials of a block. No "
+        "interval covers a stall that is too rare for this run to meet.",
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
         "Tables": f"{LEGEND} A marked difference can err in either direction.",
     }
@@ -213,7 +227,8 @@ def limits(run: Run) -> Prose:
     ]
     if repeats := sum(row.attempt != BURN_IN for row in run.set_aside):
         paragraphs.append(
-            f"The run repeated {count(repeats, 'distorted trial')}; see `set_aside.jsonl`."
+            f"The run repeated {count(repeats, 'trial')} because of CPU contention or lag; "
+            "see `set_aside.jsonl`."
         )
     if manifest.custom and manifest.custom.kind == "locust":
         paragraphs.append("Latencies include your application, whose CPU contention is unknown.")

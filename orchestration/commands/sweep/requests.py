@@ -108,7 +108,9 @@ def overview(
                 spares_at=2,
             )
         )
-    caption = f"Values with a sign are added to the latency at k={base_k}. {sections.MARGIN}"
+    caption = (
+        f"Values with a sign are added to the latency at k={base_k}.{sections.margin_note(columns)}"
+    )
     return Table(columns=columns, caption=caption, look="named")
 
 

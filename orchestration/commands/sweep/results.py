@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from orchestration.commands.sweep.headline import (
     headline,
     is_cost_hidden,
+    leading_statistic,
     main_configuration,
     many_failures,
     same_except_k,
@@ -24,10 +25,10 @@ from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import causes, wording
 from orchestration.findings.configurations import (
     Configuration,
+    Operation,
     RunVerdict,
     configurations_of,
     latency_effect,
-    valid_among,
 )
 from orchestration.findings.figure import UNRELIABLE
 from orchestration.findings.threshold_results import (
@@ -35,6 +36,7 @@ from orchestration.findings.threshold_results import (
     ThresholdResult,
     evaluate_all,
     finding,
+    in_words,
     result_of,
 )
 from orchestration.findings.threshold_results import exit_code as of_thresholds
@@ -133,7 +135,8 @@ def summarise(run: Run) -> Summary:
     failures = many_failures(run, configurations)
     text = " ".join(f"{sentence}." for sentence in (title, second, failures) if sentence)
     was_busy = main and not doubt and (is_hidden or _was_busy(run, configurations, main))
-    needs_advice = was_busy or is_overloaded_application(configurations)
+    is_decided = result_of(outcomes) in {"passed", "failed"}
+    needs_advice = (was_busy and not is_decided) or is_overloaded_application(configurations)
     advice, command = suggest(run, configurations) if needs_advice else Suggestion()
     guarantees = []
     # A run in which replicas differ has refuted what its write quorum should guarantee.
@@ -182,7 +185,7 @@ def _reported(run: Run, configurations: list[Configuration]) -> list[Configurati
 def _without_costs(configuration: Configuration) -> Configuration:
     busy = [Reason(Code.BUSY_DIFFERENCE)]
     added = {
-        statistic: figure
+        statistic: replace(figure, within=None)
         if figure.mark
         else replace(figure, ci95=None, mark=UNRELIABLE, reasons=busy)
         for statistic, figure in configuration.added_ms.items()
@@ -199,6 +202,8 @@ def _without_costs(configuration: Configuration) -> Configuration:
 
 def _was_busy(run: Run, configurations: Sequence[Configuration], main: Configuration) -> bool:
     """Whether the main result is distorted, and idle cores would correct that."""
+    if has_conclusive_cost(main):
+        return False
     shown = main.shown_cost_ms or main.shown_ms.get("mean")
     baseline = same_except_k(configurations, main)[0]
     trials = [row for row in run.rows if main.has(row) or baseline.has(row)]
@@ -206,9 +211,15 @@ def _was_busy(run: Run, configurations: Sequence[Configuration], main: Configura
     return bool(shown and shown.mark) and all(map(causes.has_timed_out, invalid))
 
 
+def has_conclusive_cost(result: Configuration | Operation) -> bool:
+    added = result.added_ms.get(leading_statistic(result))
+    return added is not None and added.is_conclusive
+
+
 def _doubt_about_cost(main: Configuration) -> Doubt | None:
+    results: list[Configuration | Operation] = [main, *main.operations.values()]
     has_answer = (main.throughput and main.throughput.is_significant) or any(
-        latency_effect(request, "mean") == "higher" for request in main.operations.values()
+        latency_effect(result, leading_statistic(result)) == "higher" for result in results
     )
     return "noisy" if latency_effect(main, "mean") == "noisy" and not has_answer else None
 
@@ -216,21 +227,12 @@ def _doubt_about_cost(main: Configuration) -> Doubt | None:
 def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:
     if any(configuration.throughput for configuration in configurations):
         return "valid"
-    # Thresholds ask about single values of k, which need no baseline.
-    if not any(configuration.is_quotable for configuration in configurations) or (
-        _lacks_baseline(configurations) and not has_thresholds
-    ):
-        return "unknown"
-    return "valid"
-
-
-def _lacks_baseline(configurations: Sequence[Configuration]) -> bool:
-    """Whether no added latency is known because the smallest k has no valid latency."""
-    baselines = [
-        same_except_k(configurations, configuration)[0] for configuration in configurations
-    ]
-    has_costs = any("mean" in valid_among(each.added_ms) for each in configurations)
-    return not has_costs and not any(baseline.is_quotable for baseline in baselines)
+    if has_thresholds:  # they ask about single values of k, which need no baseline
+        means = (configuration.shown_ms.get("mean") for configuration in configurations)
+        return "valid" if any(mean and mean.is_bounded for mean in means) else "unknown"
+    baselines = (same_except_k(configurations, each)[0] for each in configurations)
+    has_baseline = any(baseline.is_quotable for baseline in baselines)
+    return "valid" if has_baseline or any(map(has_conclusive_cost, configurations)) else "unknown"
 
 
 # --------------------------------------------------------------------------------------------------
@@ -241,14 +243,20 @@ def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
     """Return the exit code for the results.
 
     A violation comes before a breached threshold, and that before unknown results. With
-    ``is_strict``, a configuration that is not ok counts as unknown.
+    ``is_strict``, a configuration that is not ok counts as unknown, and so does a marked figure.
     """
     objectives = of_thresholds(summary.thresholds)
     if summary.verdict != "violated" and objectives is ExitCode.BREACHED:
         return ExitCode.BREACHED
-    if is_strict and any(configuration.status != "ok" for configuration in summary.configurations):
+    if is_strict and not _is_clean(summary):
         objectives = ExitCode.UNKNOWN
     return OF_VERDICT[summary.verdict] or objectives
+
+
+def _is_clean(summary: Summary) -> bool:
+    tested = [check.figure for outcome in summary.thresholds for check in outcome.checks]
+    is_marked = any(figure and figure.mark for figure in tested)
+    return not is_marked and all(each.status == "ok" for each in summary.configurations)
 
 
 def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, str]:
@@ -271,15 +279,15 @@ def describe_exit_reason(summary: Summary) -> str:
         if outcomes := [outcome for outcome in summary.thresholds if outcome.status == status]:
             joint = ", measured " if status == "breached" else ": "
             texts = "; ".join(f"{outcome.text}{joint}{finding(outcome)}" for outcome in outcomes)
-            return f"{count(len(outcomes), 'threshold')} {status}: {texts}."
+            return f"{count(len(outcomes), 'threshold')} {in_words(status)}: {texts}."
     reasons = merge_reasons(
         (note.reason, configuration.key)
         for configuration in summary.configurations
         for note in configuration.remarks
-        if "mean" in note.missing
+        if "mean" in note.missing or note.reason.code == Code.LAG_IN_STATISTIC
     )
     sentences = [
-        f"There is no valid latency at {listed(named, among=keys)}, because "
+        f"The latency at {listed(named, among=keys)} is inconclusive, because "
         f"{reason.describe(summary.engine)}."
         for reason, named in reasons
     ]

@@ -1,9 +1,8 @@
 """The order of a sweep's trials: a burn-in, then the trials of its plan, block by block.
 
-A trial that the load generator or the machine distorted is repeated. Otherwise one such trial in
-thirty would leave its k without latencies. If 3% of all trials are distorted, all of six k have
-valid results in 58% of sweeps with 3 trials, and in 3% of those with 20; with repeats, in more
-than 99%.
+A trial that the load generator or the machine distorted is repeated once, because a single one
+marks all latencies of its k. If the repeat is distorted too, that k has its marks, and further
+repeats could not remove them.
 
 The database's own behavior is a result, however bad, and is never measured again: repeating slow
 trials until one is fast would bias the results in its favor.
@@ -20,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from orchestration.commands.sweep.quick import measure_quickly
 from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
 from orchestration.errors import TooFewFollowersError
-from orchestration.findings.keeping_up import was_cpu_withheld
+from orchestration.findings.full_machine import was_cpu_withheld
 from orchestration.runner.burn_in import check_workload_runs, run_burn_in
 from orchestration.runner.pilot import run_pilot
 from orchestration.runner.progress import announcement
@@ -32,10 +31,8 @@ if TYPE_CHECKING:
 
     from orchestration.config.scenario import PlannedTrial
     from orchestration.runner.measurement import Measurement
-    from orchestration.runs.records import TrialRow
+    from orchestration.runs.records import ConfigurationKey, TrialRow
 
-MOST_REPEATS: Final = 2
-"""The most times that one trial is repeated."""
 REPEATED_SHARE: Final = 0.2
 """The most repeats, as a fraction of the planned trials. If more trials are distorted, the machine
 is unsuitable for the measurement, and the report should say so."""
@@ -63,32 +60,41 @@ def in_plan_order(measurement: Measurement) -> None:
         for trial in warming:
             if scenario.cluster_of(trial) in in_use:
                 check_workload_runs(scenario, run_burn_in(measurement, trial))
+        marked: set[ConfigurationKey] = set()
         for _, block in groupby(missing, key=lambda trial: trial.block):
-            _measure_block(measurement, block, most_repeats)
+            _measure_block(measurement, block, most_repeats, marked)
 
 
 def _measure_block(
-    measurement: Measurement, block: Iterable[PlannedTrial], most_repeats: int
+    measurement: Measurement,
+    block: Iterable[PlannedTrial],
+    most_repeats: int,
+    marked: set[ConfigurationKey],
 ) -> None:
     """Measure the trials of a block, then repeat those that were distorted.
 
     At the end of the block a disturbance may have passed, and the trials that a repeated one is
     compared with are still recent.
+
+    Args:
+        marked: the configurations that have kept a distorted trial; this block adds its own.
     """
     waiting = deque(block)
     while waiting:
         trial = waiting.popleft()
         repeats = measurement.repeats
-        may_repeat = repeats[trial] < MOST_REPEATS and repeats.total() < most_repeats
+        may_repeat = not repeats[trial] and repeats.total() < most_repeats
         try:
             row = measurement.run(replace(trial, attempt=repeats[trial] + 1))
         except TooFewFollowersError:
             measurement.skip(trial)
             continue
-        if may_repeat and is_distorted(row):
+        if may_repeat and is_distorted(row) and row.key not in marked:
             measurement.set_aside(trial, row)
             waiting.append(trial)
         else:
+            if is_distorted(row):
+                marked.add(row.key)
             measurement.keep(row)
             measurement.progress.trial_ended(trial, row)
         measurement.check_leader()

@@ -57,7 +57,7 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     followers = plural(wording.engine_of(run.manifest).follower_noun)
     caption = (
         f"Each write waits for k {followers}. The added latency is the mean minus that of the "
-        f"smallest k. {sections.MARGIN}"
+        f"smallest k.{sections.margin_note(columns)}"
     )
     if any(configuration.rough_ms for configuration in configurations):
         caption += f" A percentile with fewer than {SAMPLES_BEYOND} {nouns} beyond it is rough."
@@ -107,7 +107,7 @@ def intervals_table(configurations: Sequence[Configuration]) -> Table:
             "added by k": configuration.added_ms,
             "added by the disk": configuration.disk_added_ms,
         }.items()
-        if (valid := valid_among(figures))
+        if (valid := valid_among(figures)) and configuration.trials > 1
     ]
     columns = [
         words("quorum", [name for name, _, _ in rows]),

@@ -13,7 +13,7 @@ from orchestration.analysis import search as search_rules
 from orchestration.analysis.search import Answer, Attempt, Finding, Next, Search, next_step
 from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.interface.replica_check import Parity
-from orchestration.findings.validity import check_slo
+from orchestration.findings.slo import check_slo
 from orchestration.runs.records import OperationRow, TrialLatency, TrialRow
 
 if TYPE_CHECKING:

@@ -61,6 +61,7 @@ OF_REFUSAL = {
     "generator": lagging,
 }
 DOUBTS = OF_STATUS | OF_REFUSAL
+UPPER_BOUNDS = ("machine-bound", "generator-bound", "generator")
 
 
 class Commands:
@@ -125,8 +126,19 @@ def test_every_command_that_judges_latencies_is_tested(commands):
     assert commands.stored("advice/advice.json")["options"][1]["answers"][0] == "met"
 
 
-@pytest.mark.parametrize("doubt", DOUBTS)
-def test_doubtful_figure_passes_nothing_and_is_marked_everywhere(commands, doubt):
+@pytest.mark.parametrize("doubt", UPPER_BOUNDS)
+def test_upper_bound_passes_and_is_marked_everywhere(commands, doubt):
+    results = commands.all_on(commands.write("new", DOUBTS[doubt]))
+    assert [results[name][0] for name in ("sweep", "compare", "advise")] == [0, 0, 0]
+    assert commands.stored("advice/advice.json")["options"][1]["answers"][0] == "met"
+    engines = commands.stored("engines/engines.json")
+    assert engines["measured"][-1]["cell"]["response_ms"]["p99"] is None
+    for name, (_, text) in results.items():
+        assert " * " in text, name
+
+
+@pytest.mark.parametrize("doubt", [doubt for doubt in DOUBTS if doubt not in UPPER_BOUNDS])
+def test_unbounded_figure_passes_nothing_and_is_marked_everywhere(commands, doubt):
     folder = commands.write("new", DOUBTS[doubt])
     trials = [row for row in read_run(folder).rows if row.k]
     assert refusal(trials, "p99").because == ("stamp" if doubt in OF_STATUS else doubt)
@@ -161,7 +173,8 @@ def test_incident_that_invalidates_nothing_is_still_reported_everywhere(commands
 def test_doubt_about_p99_is_not_laid_to_the_medians_of_engines(commands):
     folder = commands.write("new", lambda row: row | {"receive_delay_ms": {"p99": 30.0}})
     assert (
-        "* kv (2) (p99): the measured latency is too high" in commands.all_on(folder)["engines"][1]
+        "* kv (2) (p99): the measured latency is an upper bound"
+        in commands.all_on(folder)["engines"][1]
     )
 
 

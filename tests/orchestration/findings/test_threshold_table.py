@@ -81,7 +81,7 @@ def test_configurations_are_named_by_their_differences():
                 check(None, status="unknown", obstacle="saturated"),
                 status="unknown",
             ),
-            "no result at k=3 (saturated)",
+            "saturated at k=3",
         ),
         (
             outcome(
@@ -140,5 +140,5 @@ def test_console_shows_thresholds_at_any_width(make_run, width):
     assert max(map(len, lines)) <= width
     assert "…" not in text
     words = re.sub(r"\s", "", text)
-    assert (words.count("FAILED:"), words.count("unknown:")) == (1, 4)
+    assert (words.count("FAILED:"), words.count("inconclusive:")) == (1, 4)
     assert words.count("generator-bound") == 3

@@ -12,7 +12,7 @@ from orchestration.config import thresholds
 from orchestration.config.thresholds import OPERATIONS, Threshold, parse_threshold
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results
-from orchestration.findings.validity import check_slo
+from orchestration.findings.slo import check_slo
 from orchestration.runs.records import (
     Manifest,
     Run,
@@ -206,7 +206,11 @@ def test_worst_configuration_decides_and_the_others_are_reported():
         ({"samples": 0}, "errors < 1%", "no data: no request finished"),
         ({"response_ms": TrialLatency(1, 2, 3, 4, None)}, "max < 9ms", "no max: one trial did not"),
         ({"status": "saturated", "reason": "too slow"}, "p99 > 50ms", "saturated: too slow"),
-        ({"status": "generator-bound", "reason": "late"}, "rate > 9/s", "generator-bound: late"),
+        (
+            {"status": "generator-bound", "reason": "late", "dropped": 1},
+            "rate > 9/s",
+            "generator-bound: late",
+        ),
         ({"status": "invalid", "reason": "ended"}, "errors < 1%", "invalid: ended"),
         ({"achieved_rate": None}, "rate > 9/s", "no data: no request finished"),
     ],

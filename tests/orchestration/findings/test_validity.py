@@ -3,13 +3,8 @@
 import pytest
 
 from orchestration.config.thresholds import parse_threshold
-from orchestration.findings.validity import (
-    RATE,
-    check_slo,
-    has_service_time,
-    refusal,
-    with_headline,
-)
+from orchestration.findings.slo import check_slo
+from orchestration.findings.validity import RATE, has_service_time, refusal, with_headline
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import TrialLatency
 from tests.orchestration.findings.trial_rows import operation, row

@@ -180,7 +180,11 @@ def test_with_json_a_breach_is_reported_in_one_line_on_stderr(tmp_path, capsys):
 @pytest.mark.parametrize(
     ("changes", "code", "words"),
     [
-        ({"stamp": "invalid", "reason": "x[y]"}, 2, "unknown: p99 < 5ms at k=3: no result at k=3"),
+        (
+            {"stamp": "invalid", "reason": "x[y]"},
+            2,
+            "inconclusive: p99 < 5ms at k=3: invalid at k=3",
+        ),
         ({"parity": {"status": "mismatch", "replicas": []}}, 1, "different data at k=0, 3."),
     ],
 )

@@ -82,11 +82,11 @@ def test_a_trial_that_is_not_ok_says_why():
 def test_a_long_line_breaks_between_words_on_a_terminal_alone(*, is_terminal):
     """A log keeps one line for each trial."""
     out, text = console(is_terminal=is_terminal)
-    reason = "nodes and load generator waited for a core for 24% of the mean service time"
-    Progress(out).trial_ended(CELL, structs.replace(ROW, status="machine-bound", reason=reason))
+    reason = "too many requests were in flight, so the load generator dropped 24 of 1,000"
+    Progress(out).trial_ended(CELL, structs.replace(ROW, status="saturated", reason=reason))
     lines = text.getvalue().splitlines()
     assert (len(lines) > 1) is is_terminal
-    assert " ".join(" ".join(lines).split()).endswith(f"distorted: {reason}")
+    assert " ".join(" ".join(lines).split()).endswith(f"saturated: {reason}")
 
 
 def test_a_trial_that_does_not_count_says_so():
@@ -98,7 +98,7 @@ def test_a_trial_that_does_not_count_says_so():
     burn_in, again = text.getvalue().splitlines()
     assert burn_in.startswith("[not counted] k=3, warm-up trial  99.8/s")
     assert again.startswith("[will be repeated] k=3, trial 1")
-    assert again.endswith("distorted: late")
+    assert again.endswith("ms  load generator lagged")
 
 
 def test_a_terminal_sees_the_running_trial_and_the_replicas():

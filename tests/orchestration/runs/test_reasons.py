@@ -3,7 +3,7 @@
 import pytest
 
 from orchestration.commands.sweep.schedule import is_distorted
-from orchestration.findings.validity import has_failed
+from orchestration.findings.slo import has_failed
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from tests.orchestration.report import simulated
 

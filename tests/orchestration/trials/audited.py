@@ -1,9 +1,7 @@
 """The measurements of a trial without any problem."""
 
 from orchestration.runs.records import MachineUse, TrialLatency
-from orchestration.trials.audit import (
-    Evidence,
-)
+from orchestration.trials.evidence import Evidence
 
 
 def machine(waited, ran, **others):

@@ -8,13 +8,8 @@ from hypothesis import strategies as st
 
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import MachineUse, TrialLatency
-from orchestration.trials.audit import (
-    audit,
-    core_wait_share,
-    generator_share,
-    has_many_errors,
-    usually_open,
-)
+from orchestration.trials.audit import audit, core_wait_share, generator_share, usually_open
+from orchestration.trials.evidence import has_many_errors
 from tests.orchestration.trials.audited import GOOD, machine
 
 # Writes are hardly ever on a link, and nodes wait for a core as long as they run.
@@ -129,7 +124,7 @@ def test_a_stall_or_an_error_of_the_store_stays_ok(changes):
         (
             {"link_wait_ms": 29.5, "machine": machine(0.4, 0.4)},
             {"link_wait_ms": 29.3, "machine": machine(0.4, 0.4)},
-            "nodes spent about 20% of the mean service time waiting for a CPU",
+            "about 20% of the mean latency was spent waiting for a CPU",
         ),
         (
             {"send_delay_ms": TrialLatency(p99=50.0)},
@@ -206,7 +201,7 @@ def test_cpu_contention_is_reported_with_a_remedy(others, remedy):
     stamp, reason = audit(crowded)
     assert stamp == "machine-bound"
     assert reason is not None
-    assert reason.describe().startswith("nodes spent about 45% of the mean service time waiting")
+    assert reason.describe().startswith("about 45% of the mean latency was spent waiting")
     assert reason.remedy.startswith(remedy)
 
 

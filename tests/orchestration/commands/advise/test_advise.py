@@ -90,7 +90,7 @@ def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
     assert page.table.rows[0][1] == "0.0"
 
 
-def test_distorted_cost_is_marked_and_hollow_and_supports_nothing(tmp_path):
+def test_distorted_cost_is_marked_and_hollow_and_still_an_answer(tmp_path):
     busy = {"stamp": "machine-bound", "reason": "no free core"}
     rows = [row | (busy if row["k"] == 1 else {}) for row in sweep(range(3))]
     runs = [read_run(write_run(tmp_path, rows))], [losses(60)]
@@ -100,11 +100,11 @@ def test_distorted_cost_is_marked_and_hollow_and_supports_nothing(tmp_path):
     assert [warning.mark for warning in page.warnings] == ["*"]
     bars = page.chart.draw().axes[0].containers[0]
     assert [bar.get_facecolor() == (1, 1, 1, 1) for bar in bars] == [False, True, False, False]
-    assert " ms" not in page.results[0].value
-    assert page.judgements[-1].tone == "doubtful"
+    assert "* ms" in page.results[0].value
+    assert page.judgements[-1].tone == "good"
     requirements = parse("p50<10s", "--require")
     required = advise(*runs, Conditions(**KNOWN | {"requirements": requirements}))
-    assert required.options[1].answer == "unknown"
+    assert required.options[1].answer == "met"
 
 
 def test_few_faults_are_no_yes():
@@ -303,7 +303,7 @@ def test_rate_requirement_is_checked_against_the_measured_bounds(require, answer
     assert re.fullmatch(
         r"rate>=\d+/s: the SLO p99 < 50ms was missed even at 2\d.\d/s", advised.options[2].why[0]
     )
-    assert advised.options[3].why == [f"{require}: not known, because the load ended"]
+    assert advised.options[3].why == [f"{require}: inconclusive, because the load ended"]
     (why,) = advice(require).options[0].why
     assert why.startswith(f"{require}: not measured; run `quorumeter saturate --engine kv ")
 
@@ -377,7 +377,7 @@ def test_second_search_of_an_engine_is_refused(tmp_path):
 @pytest.mark.usefixtures("no_charts")
 def test_k_with_unknown_latency_is_an_incomplete_answer(tmp_path, capsys):
     """The exception is a user's own requirement that is met."""
-    busy = {"stamp": "machine-bound", "reason": "no free core"}
+    busy = {"stamp": "generator-bound", "reason": "late", "dropped": 100}
     rows = [row | (busy if row["k"] == 1 else {}) for row in sweep(range(4))]
     write_run(tmp_path / "writes" / "1", rows)
     write_losses(tmp_path / "chaos" / "1", 60)

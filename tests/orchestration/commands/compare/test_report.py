@@ -57,9 +57,9 @@ def test_change_and_verdict_stay_on_one_line(compare_rows, width):
     assert re.search(rf"k=3: mean .*{change:.1f}% +slower", shown(comparison, new, width))
 
 
-@pytest.mark.parametrize("stamp", ["machine-bound", "generator-bound", "saturated"])
-def test_doubtful_latency_is_shown_but_not_compared(compare_rows, stamp):
-    rows = simulated.sweep([0], cost_ms=50.0, stamp=stamp)
+@pytest.mark.parametrize("stamp", ["invalid", "generator-bound", "saturated"])
+def test_unbounded_latency_is_shown_but_not_compared(compare_rows, stamp):
+    rows = simulated.sweep([0], cost_ms=50.0, stamp=stamp, dropped=100)
     comparison, new = compare_rows(simulated.sweep([0]), rows)
     report = document(comparison, new, new)
     ((_, _, value, change, verdict),) = report.table.rows

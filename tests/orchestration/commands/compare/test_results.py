@@ -22,8 +22,6 @@ from orchestration.commands.compare.metrics import (
 from orchestration.commands.compare.noise import NoiseFloor, read_noise_floor
 from orchestration.commands.compare.results import (
     Comparison,
-    MetricChange,
-    _headline,
     compare,
 )
 from orchestration.findings.validity import RATE
@@ -174,7 +172,7 @@ def test_value_that_is_too_high_is_a_ceiling_for_new(make):
     latency = {"mean": 52.0, "p50": 52.0, "p95": 55.0, "p99": 300.0, "max": 310.0}
     slow_tail = simulated.sweep([1], 5, delay_ms=(50.0, 60.0), response_ms=latency)
     comparison = compare(make("base", [row | late for row in rows]), make("new", slow_tail))
-    assert [row.name for row in comparison.unconfirmed_increases] == ["p99"]
+    assert [row.name for row in comparison.rows if row.metric.verdict == "slower"] == ["p99"]
 
 
 def test_large_fall_of_a_noisy_throughput_does_not_pass(make):
@@ -190,7 +188,7 @@ def test_without_calibration_a_floor_is_assumed_and_that_is_said(make, trials):
     """No run knows what a restart changes, however long it is: a note says it once."""
     base = make("base", simulated.sweep([1], trials))
     new = make("new", simulated.sweep([1], trials, seed=2))
-    comparison = compare(base, new)
+    comparison = compare(base, new, margin_percent=5)
     assert {figure.floor_source for figure in comparison.metrics} == {"assumed"}
     assert all((figure.floor_percent or 0) > 9.99 for figure in comparison.metrics)
     smallest = comparison.configurations[0].figures["mean"].floor_percent
@@ -230,7 +228,7 @@ def test_calibrated_floor_stands_in_for_every_k(make):
 def test_floor_of_memory_is_none_of_fsync(make):
     """Cells on disk keep the assumed floor, with a note; those in memory have the calibrated."""
     rows = [row | {"ack": ack} for ack in ("memory", "fsync") for row in simulated.sweep([1])]
-    comparison = compare(make("base", rows), make("new", rows), floor())
+    comparison = compare(make("base", rows), make("new", rows), floor(), margin_percent=5)
     sources = {
         (cell.ack, name): figure.floor_source for cell, _, _, name, figure in comparison.rows
     }
@@ -421,7 +419,7 @@ def test_run_against_itself_says_so(make):
 def test_sentence_says_if_a_regression_may_be_hidden(make, ks):
     rows = simulated.sweep(ks, trials=5)
     comparison = compare(make("base", rows), make("new", changed(rows, 1, stamp="invalid")))
-    assert ("regression" in comparison.sentence) == (ks != [2])
+    assert ("inconclusive" in comparison.sentence) == (ks != [2])
 
 
 def test_sentence_names_the_largest_change_for_the_worse(make):
@@ -444,12 +442,12 @@ def test_sentence_of_a_rate_says_what_gets_done(make):
     assert "100% higher" in more
 
 
-def test_sentence_counts_what_is_unclear(make):
+def test_sentence_names_what_is_unclear(make):
     """More than noise but less than a restart may change: it does not claim that all is well."""
     rows = simulated.sweep([1], trials=3)
     base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=95.0))
     assert verdicts(compare(base, new), 1)[RATE] == "unclear"
-    assert re.search(r"[1-5] of 5", compare(base, new).sentence)
+    assert "although the throughput at k=1 is 4.8% lower" in compare(base, new).sentence
 
 
 def uneven(make):
@@ -531,15 +529,28 @@ def test_json_is_what_was_found(make):
     assert all(map(math.isfinite, numbers))
 
 
-@pytest.mark.parametrize(("unclear", "is_too_noisy"), [(2, False), (3, True)])
-def test_runs_are_too_noisy_if_most_metrics_are_unclear(make, unclear, is_too_noisy):
-    run = make("base", simulated.sweep([1]))
-    comparison = compare(run, run)
-    figures = comparison.configurations[0].figures
-    figures.clear()
-    for index, name in enumerate(STATISTICS):
-        figures[name] = MetricChange(verdict="unclear" if index < unclear else "no change")
-    assert ("too noisy" in next(_headline(comparison))) is is_too_noisy
+def test_negligible_increase_at_k0_decides_nothing_beside_the_cost_of_k(make):
+    def run(name, ks, cost_ms):
+        return make(name, simulated.sweep(ks, trials=5, cost_ms=cost_ms))
+
+    comparison = compare(run("base", [0, 1], 0.2), run("new", [0, 1], 0.4))
+    assert not (comparison.has_regression or comparison.unconfirmed_increases)
+    assert comparison.sentence.startswith("No regression was found: the mean latency at k=1 went")
+    assert compare(run("only", [0], 0.2), run("slower", [0], 0.4)).has_regression
+
+
+@pytest.mark.parametrize(("share", "verdict"), [(0.0, "slower"), (0.19, "unclear")])
+def test_increase_that_a_busier_machine_explains_is_not_confirmed(make, share, verdict):
+    base = make("base", simulated.sweep([0], trials=9, cost_ms=10.0))
+    new = make("new", simulated.sweep([0], trials=9, cost_ms=15.0, contention_share=share))
+    metric = compare(base, new).configurations[0].figures["mean"]
+    assert (metric.verdict, metric.is_large) == (verdict, True)
+
+
+def test_busy_base_that_could_hide_a_regression_does_not_pass(make):
+    busy = simulated.sweep([0], cost_ms=20.0, stamp="machine-bound", contention_share=0.5)
+    comparison = compare(make("base", busy), make("new", simulated.sweep([0], cost_ms=20.0)))
+    assert comparison.has_uncompared_metrics
 
 
 @pytest.mark.parametrize("name", ["value_bytes", "record_count"])

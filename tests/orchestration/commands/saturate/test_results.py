@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.commands.saturate.results import SearchRun, summarise
-from orchestration.findings.validity import check_slo
+from orchestration.findings.slo import check_slo
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.saturate.documents import document_of
 from tests.orchestration.report.simulated_search import (

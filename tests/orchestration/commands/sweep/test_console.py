@@ -41,9 +41,10 @@ def test_a_busy_machine_gives_marked_numbers_and_one_warning(make_run):
     assert all(re.fullmatch(r"[\d.]+\*", text) for row in report.table.rows for text in row[1:5])
     assert report.table.rows[3][1] in report.sentence
     (warning,) = report.warnings
-    assert "30% to 50%" in warning.cause
-    assert warning.remedy == summary.advice != ""
-    assert (summary.result, exit_code(summary)) == ("unknown", 2)
+    assert warning.cause.startswith("An upper bound")
+    assert "30% to 50%" in str(report.details)
+    assert (summary.result, summary.advice, exit_code(summary)) == ("passed", "", 0)
+    assert exit_code(summary, is_strict=True) == 2
 
 
 def test_a_distorted_sweep_at_a_low_rate_is_brief(make_run):

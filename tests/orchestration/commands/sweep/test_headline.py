@@ -63,7 +63,7 @@ def test_sentence_without_k0_compares_with_the_smallest(make_run):
     [
         ((10.0, 10.5, 11.0), "raises"),
         ((10.0,), "single trial"),
-        ((-5.0, 20.0, 45.0), "noisy"),
+        ((-5.0, 20.0, 45.0), "inconclusive"),
         ((-0.1, 0.1, 0.0), "no measurable"),
     ],
 )
@@ -78,9 +78,9 @@ def test_no_order_without_an_interval_that_excludes_the_contrary(make_run, diffe
 def test_a_distorted_result_is_stated_with_its_mark(make_run, k, stamp, mark):
     summary = summarise(make_run(stamped(stamp, k)))
     assert f"{summary.configurations[k].shown_ms['mean'].value:.1f}{mark}" in summary.title
-    assert "raises" not in summary.title
+    assert ("raises" in summary.title) is (mark == "*")
     assert (summary.main_k, summary.configurations[3].cost_ms) == (3, None)
-    assert bool(summary.advice) is (stamp != "invalid")
+    assert bool(summary.advice) is (stamp == "saturated")
 
 
 def test_sentence_waits_for_a_k_that_was_not_reached(make_run):

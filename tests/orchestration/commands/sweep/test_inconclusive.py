@@ -12,7 +12,6 @@ from orchestration.commands import engines
 from orchestration.commands.advise import memo
 from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.summary import Conditions
-from orchestration.commands.compare.results import compare
 from orchestration.commands.saturate.results import effect_on_rate
 from orchestration.commands.sweep import report
 from orchestration.commands.sweep.results import conclude, exit_code
@@ -109,8 +108,7 @@ def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
     advice = advise([run], [losses(10)], Conditions(**KNOWN))
     assert bool(main_cost(advice.options[1], advice).mark) is is_noisy
     assert next(memo.results(advice)).value.startswith(memo.UNKNOWN_COST) is is_noisy
-    assert ("noisy" in engines.sentence(engines.compare_engines([run]))) is is_noisy
-    assert compare(run, run).configurations[1].figures["p50"].is_noisy is is_noisy
+    assert ("inconclusive" in engines.sentence(engines.compare_engines([run]))) is is_noisy
 
 
 @pytest.mark.parametrize(

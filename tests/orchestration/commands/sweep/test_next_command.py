@@ -56,9 +56,9 @@ def test_the_advice_says_that_a_rate_replaces_the_clients(make_run):
 
 
 def test_no_lower_rate_is_suggested_if_an_idle_load_generator_lagged(make_run):
-    summary = summarise(make_run(stamped("generator-bound", 3)))
+    summary = summarise(make_run(stamped("generator-bound", 3)[:6]))
     assert summary.next_command is None
-    assert "this machine cannot measure" in summary.advice
+    assert "This machine cannot measure" in summary.advice
 
 
 def test_the_rate_is_below_what_a_saturated_store_achieved(make_run, capsys):

@@ -84,7 +84,7 @@ def carried_out(scenario, outcome):
 @pytest.mark.parametrize("trials", [3, 5, 10, 20])
 @pytest.mark.extended
 def test_a_few_distorted_trials_do_not_cost_a_k_its_latencies(trials):
-    """With 3 of 100 trials distorted by chance, 99% of sweeps have all six k ok, however long.
+    """With 3 of 100 trials distorted by chance, most sweeps have all six k ok, however long.
 
     If nothing were measured again, it would be 58%, 40%, 16% and 3%: 0.97 ** (6 * trials).
     """
@@ -101,7 +101,7 @@ def test_a_few_distorted_trials_do_not_cost_a_k_its_latencies(trials):
         return len(measured.kept) == 6 * trials and all(row.status == "ok" for row in measured.kept)
 
     runs = 200
-    assert sum(all_are_ok() for _ in range(runs)) >= 0.99 * runs
+    assert sum(all_are_ok() for _ in range(runs)) >= 0.85 * runs
 
 
 def test_a_distorted_trial_is_measured_again_at_the_end_of_its_block():
@@ -117,7 +117,7 @@ def test_a_distorted_trial_is_measured_again_at_the_end_of_its_block():
 
 
 def test_a_trial_that_is_distorted_each_time_stays_distorted():
-    """The last attempt counts, whatever it is; after two repeats there is no further one."""
+    """The last attempt counts, whatever it is; there is no second repeat."""
     scenario = replace(
         SCENARIO, cluster=replace(SCENARIO.cluster, followers=5), quorums=tuple(range(6)), trials=5
     )
@@ -128,8 +128,20 @@ def test_a_trial_that_is_distorted_each_time_stays_distorted():
     attempts = [
         trial.attempt for trial in measured.run_trials if trial.folder.startswith(bad.folder)
     ]
-    assert attempts == [1, 2, 3]
+    assert attempts == [1, 2]
     assert [row.k for row in measured.kept if row.status != "ok"] == [bad.k]
+
+
+def test_k_whose_repeat_was_distorted_too_is_not_repeated_again():
+    scenario = replace(
+        SCENARIO, cluster=replace(SCENARIO.cluster, followers=5), quorums=tuple(range(6)), trials=5
+    )
+
+    def outcome(trial):
+        return LATE if trial.k == 0 or (trial.k, trial.block, trial.attempt) == (3, 4, 1) else {}
+
+    repeats = carried_out(scenario, outcome).repeats
+    assert [(trial.k, trial.block) for trial in repeats.elements()] == [(0, 0), (3, 4)]
 
 
 def test_a_machine_that_distorts_all_trials_costs_a_fifth_more_time_at_most():
@@ -200,7 +212,7 @@ def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
     assert {row.status for row in run.rows} == {"ok"}
     summary = summarise(run)
     assert (summary.trials_done, summary.missing) == (4, None)
-    assert "1 distorted trial" in str(document(run, summary).details)
+    assert "repeated 1 trial" in str(document(run, summary).details)
 
 
 def test_a_resumed_run_remembers_what_it_has_measured_again(tmp_path):

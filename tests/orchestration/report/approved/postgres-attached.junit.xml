@@ -2,7 +2,7 @@
 <testsuites name="quorumeter" tests="2" failures="0" errors="1" time="12.000">
   <testsuite name="writes/20261226T100032Z" package="quorumeter" id="0" hostname="localhost" timestamp="2026-12-26T10:00:32" skipped="0" tests="2" failures="0" errors="1" time="12.000">
     <properties>
-      <property name="verdict" value="unknown" />
+      <property name="verdict" value="valid" />
       <property name="result" value="none" />
       <property name="status" value="complete" />
       <property name="seed" value="7" />
