@@ -109,7 +109,9 @@ def _confirm(plan: ChaosPlan, *, is_confirmed: bool) -> None:
         warnings = [cluster.warning()] if isinstance(cluster, WarnsOwner) else []
         current_k = cluster.quorum().k
     if plan.quorums != (current_k,):
-        quorums = ", then to ".join(map(str, plan.quorums))
+        quorums = series(map(str, plan.quorums))
+        if len(plan.quorums) > 1:
+            quorums += " in turns"
         warnings.append(
             f"The run sets the write quorum k to {quorums}, and restores it at the end."
         )
@@ -261,9 +263,9 @@ def run_plan(run: ActiveRun, plan: ChaosPlan, guard: SignalGuard, *, is_quiet: b
             processes.no_child_left(),
             progress.running(plan.kills * len(plan.quorums), expected_s=plan.expected_s),
         ):
-            for part, (k, kills) in enumerate(plan.clusters(), first_part):
+            for part, (k, numbers) in enumerate(plan.clusters(), first_part):
                 cluster_run = ClusterRun(_at_chosen_rate(plan, run), run.folder, part, k, guard)
-                _run_on_cluster(cluster_run, plan.planned_faults(k, part, kills), run, progress)
+                _run_on_cluster(cluster_run, plan.planned_faults(k, part, numbers), run, progress)
 
     return run.execute(inject_all, held=guard.held)
 

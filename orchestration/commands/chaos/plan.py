@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -181,11 +182,11 @@ class ChaosPlan:
             for fault in self.faults
         ]
         mean_round_s = sum(rounds_s) / len(rounds_s)
-        return sum(START_S + kills * mean_round_s for _, kills in self.clusters())
+        return sum(START_S + len(numbers) * mean_round_s for _, numbers in self.clusters())
 
     @property
     def most_kills(self) -> int:
-        """How many faults a cluster gets.
+        """How many faults a cluster can get.
 
         Links and zones describe the first leader. If they differ between nodes, they no longer
         apply after a failover, so each fault needs a new cluster.
@@ -198,22 +199,35 @@ class ChaosPlan:
 
     @property
     def rotation(self) -> tuple[Fault, ...]:
-        """The sequence of fault types that the run repeats. Each cluster starts it again."""
+        """The sequence of fault types that each k repeats. A resumed run starts it again."""
         if self.most_kills == 1 or self.most_kills % len(self.faults) == 0:
             return self.faults
         return tuple(self.faults[n % len(self.faults)] for n in range(self.most_kills))
 
-    def clusters(self) -> list[tuple[int, int]]:
-        """The k and the number of faults of each cluster, in order."""
-        most = self.most_kills
-        full, remainder = divmod(self.kills, most)
-        kills_per_cluster = [most for _ in range(full)]
-        if remainder:
-            kills_per_cluster.append(remainder)
-        return [(k, kills) for k in self.quorums for kills in kills_per_cluster]
+    @property
+    def _kills_per_cluster(self) -> int:
+        if len(self.quorums) == 1:
+            return self.most_kills
+        # Each turn of a k costs the start of a cluster. With the square root, a longer run has
+        # more turns, and yet spends less of its time on starts.
+        return min(self.most_kills, max(len(self.faults), math.ceil(math.sqrt(self.kills))))
 
-    def planned_faults(self, k: int, part: int, kills: int) -> list[PlannedFault]:
-        """The faults of one cluster, the ``part``-th of the run."""
+    def clusters(self) -> list[tuple[int, range]]:
+        """The k of each cluster, in order, and the numbers of its faults among those of that k.
+
+        Each block has every k once, so that a machine that becomes slower affects all k alike.
+        Only the first block is not shuffled, because the pilot needs the smallest k.
+        """
+        shuffler = random.Random(self.seed)  # noqa: S311 - reproducible order, no secret
+        order, size = [*self.quorums], self._kills_per_cluster
+        clusters = []
+        for first in range(0, self.kills, size):
+            clusters += [(k, range(first, min(first + size, self.kills))) for k in order]
+            shuffler.shuffle(order)
+        return clusters
+
+    def planned_faults(self, k: int, part: int, numbers: range) -> list[PlannedFault]:
+        """The faults of one of the `clusters`, the ``part``-th of the run."""
         source = random.Random(f"{self.seed}/{part}/{k}")  # noqa: S311 - moments, no secrets
 
         def planned(fault: Fault) -> PlannedFault:
@@ -227,8 +241,8 @@ class ChaosPlan:
                 fault, after_s, zone + chosen[: self.further], chosen[self.further :]
             )
 
-        first = part % self.kills if self.most_kills == 1 else 0
-        return [planned(self.faults[(first + n) % len(self.faults)]) for n in range(kills)]
+        rotation = self.rotation
+        return [planned(rotation[number % len(rotation)]) for number in numbers]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

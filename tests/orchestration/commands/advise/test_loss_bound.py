@@ -45,10 +45,10 @@ def with_zone_losses():
 def extend(run, kills, counts=lambda _: True):
     """Add the faults that `chaos --resume --kills` would inject, without data loss."""
     plan = replace(run.manifest.plan, kills=kills)
-    for part, (k, number) in enumerate(plan.clusters(), start=len(run.rounds)):
+    for part, (k, numbers) in enumerate(plan.clusters(), start=len(run.rounds)):
         run.rounds += [
             lost_leader(fault=planned.fault, in_flight=int(counts(planned.fault)))
-            for planned in plan.planned_faults(k, part, number)
+            for planned in plan.planned_faults(k, part, numbers)
         ]
     return run
 

@@ -70,20 +70,47 @@ def test_seed_gives_the_same_faults_again():
     """And those of a run that is resumed are others."""
     plan = make_plan(chaos_request(kills=20), fresh_seed=7)
     assert plan == make_plan(chaos_request(kills=20, seed=7), fresh_seed=8)
-    assert plan.planned_faults(1, 0, 6) == plan.planned_faults(1, 0, 6)
-    assert plan.planned_faults(1, 0, 6) != plan.planned_faults(1, 4, 6)
-    assert [planned.fault for planned in plan.planned_faults(1, 0, 6)][:4] == [
+    assert plan.planned_faults(1, 0, range(6)) == plan.planned_faults(1, 0, range(6))
+    assert plan.planned_faults(1, 0, range(6)) != plan.planned_faults(1, 4, range(6))
+    assert [planned.fault for planned in plan.planned_faults(1, 0, range(6))][:4] == [
         "crash",
         "isolate",
     ] * 2
 
 
-@given(kills=st.integers(1, 200))
+@pytest.mark.parametrize(("delay", "turns"), [("1:2", 3), ("1,2,3", 10)])
+def test_write_quorums_take_turns(delay, turns):
+    """The smallest k begins, because the pilot runs on the first cluster."""
+    plan = make_plan(chaos_request(links=parse_links(delay, "--delay")), fresh_seed=7)
+    order = [k for k, _ in plan.clusters()]
+    blocks = [tuple(order[first : first + 4]) for first in range(0, len(order), 4)]
+    assert [sorted(block) for block in blocks] == [[0, 1, 2, 3]] * turns
+    assert order[0] == 0
+    assert len({*blocks}) > 1
+
+
+def test_single_write_quorum_keeps_its_cluster():
+    assert make_plan(chaos_request(quorums="1"), fresh_seed=7).clusters() == [(1, range(10))]
+
+
+@pytest.mark.parametrize("delay", ["1:2", "1,2,3"])
+@pytest.mark.parametrize("faults", ["crash,isolate,zone", "crash,isolate,pause,zone,long-isolate"])
+@pytest.mark.parametrize(("kills", "first_part"), [(10, 0), (2, 7), (50, 13)])
+def test_each_k_follows_the_rotation_also_in_a_resumed_run(delay, faults, kills, first_part):
+    request = chaos_request(links=parse_links(delay, "--delay"), faults=faults, kills=kills)
+    plan = make_plan(request, fresh_seed=7)
+    injected: dict[int, list[str]] = {k: [] for k in plan.quorums}
+    for part, (k, numbers) in enumerate(plan.clusters(), first_part):
+        injected[k] += [planned.fault for planned in plan.planned_faults(k, part, numbers)]
+    assert [*injected.values()] == [[*plan.rotation * kills][:kills]] * 4
+
+
+@given(kills=st.integers(1, 1_000))
 def test_many_faults_are_spread_over_several_clusters(kills):
     """Each k gets all of them, and no cluster grows without end."""
     clusters = make_plan(chaos_request(quorums="1,3", kills=kills), fresh_seed=7).clusters()
-    assert all(0 < each <= MOST_KILLS for _, each in clusters)
-    assert [sum(each for at, each in clusters if at == k) for k in (1, 3)] == [kills, kills]
+    assert all(0 < len(each) <= MOST_KILLS for _, each in clusters)
+    assert [sum(len(each) for at, each in clusters if at == k) for k in (1, 3)] == [kills, kills]
 
 
 @pytest.mark.parametrize(
@@ -219,11 +246,12 @@ def test_zone_failure_takes_down_the_followers_in_it():
     links = parse_links("a=10:20,b=40:60,a=10:20,c=40:60", "--delay")
     request = chaos_request(links=links, quorums="0-3", kills=3, faults="crash,zone", further=1)
     plan = make_plan(request, fresh_seed=3)
-    assert plan.clusters() == [(k, 1) for k in range(4) for _ in range(3)]
+    assert [len(numbers) for _, numbers in plan.clusters()] == [1] * 12
     planned_faults = [
-        plan.planned_faults(k, part, 1)[0] for part, (k, _) in enumerate(plan.clusters())
+        plan.planned_faults(k, part, numbers)[0]
+        for part, (k, numbers) in enumerate(plan.clusters())
     ]
-    assert [planned.fault for planned in planned_faults] == ["crash", "zone", "crash"] * 4
+    assert [planned.fault for planned in planned_faults[::4]] == ["crash", "zone", "crash"]
     zones = [planned.followers for planned in planned_faults if planned.fault == "zone"]
     assert all(
         failed[:2] == (0, 2) and {*failed[2:]} < {1, 3} and len(failed) == 3 for failed in zones
@@ -249,7 +277,7 @@ def test_followers_that_lag_are_others_than_those_that_crash():
     """Else fewer nodes would lack writes than was asked for."""
     request = chaos_request(followers=5, quorums="2", further=1, lagging=2, kills=24)
     plan = make_plan(request, fresh_seed=3)
-    planned_faults = plan.planned_faults(2, 0, 24)
+    planned_faults = plan.planned_faults(2, 0, range(24))
     chosen = {(*planned.followers, *planned.lagging) for planned in planned_faults}
     assert all(len({*numbers}) == 3 for numbers in chosen)
     assert {number for numbers in chosen for number in numbers} == {*range(5)}

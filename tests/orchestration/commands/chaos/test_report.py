@@ -292,8 +292,8 @@ def test_leader_alone_in_its_zone_gets_a_new_cluster_for_each_fault():
     link = Link(((0.0, 1.0), (1.0, 2.0)), zone="eu-central-1b", leader_zone="eu-central-1a")
     request = chaos_request(links=(link, link), quorums="0,1", kills=2, faults="zone")
     plan = make_plan(request, fresh_seed=1)
-    assert plan.clusters() == [(0, 1), (0, 1), (1, 1), (1, 1)]
-    assert plan.planned_faults(1, 2, 1)[0].followers == ()
+    assert [len(numbers) for _, numbers in plan.clusters()] == [1] * 4
+    assert plan.planned_faults(1, 2, range(1))[0].followers == ()
     assert [plan.keeps_writes(k) for k in plan.quorums] == [False, True]
 
 
