@@ -17,21 +17,15 @@ from orchestration.commands.advise.tables import (
 )
 from orchestration.findings.figure import NOT_MEASURED
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, VERMILLION
+from orchestration.report.charts import BLUE, INK, VERMILLION
 from orchestration.report.marks import origin_notes
-from orchestration.text import (
-    count,
-    share,
-)
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
     from orchestration.commands.advise.summary import Advice, Option
-
-# Beside a longer bar there is no room for the bound, and no need.
-LONG_BAR = 0.5
 
 
 def draw_frontier(advice: Advice, footnote: str) -> Figure:
@@ -42,7 +36,7 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
     )
     legend = []
     if any(cost.mark for cost in costs):
-        legend.append("Hollow bars are doubtful.")
+        legend.append("Hollow bars are bounds or inconclusive.")
     if origin_notes(cost.added for cost in costs):
         legend.append(f"Values with {NOT_MEASURED} were not measured at that k.")
     if is_forced:
@@ -67,7 +61,7 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
         latency.bar_label(bars, added_column("", costs).short, padding=4, size=13)
         latency.set(title=f"Latency added to\n{metric_of(advice)} (ms)", xmargin=0.5, xticks=[])
         latency.set_xlim(left=0)
-        loss.set(title="Failovers with\ndata loss", xlim=(0, 1.7), xticks=[])
+        loss.set(title="Failovers with\ndata loss", xlim=(0, 2), xticks=[])
         loss.invert_yaxis()
         for row, option in enumerate(options):
             _draw_loss(loss, row, option, "local: " if option.engine in advice.existing else "")
@@ -95,8 +89,10 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
     elif (outcome := option.outcome) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
         label = prefix + label
-        if option.loss_bound and losing < LONG_BAR:
-            label += f"\nworst fault ≤ {share(option.loss_bound.most)}"
-    axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
-    bar = axes.barh(row, losing, height=0.6, color=VERMILLION)
-    axes.bar_label(bar, [label], padding=4, size=13)
+        # The bound on the risk is left to the table: it mostly reflects the number of failovers.
+        if forced > losing:
+            label += f"\n{outcome.forced:,} forced"
+    pale = axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
+    solid = axes.barh(row, losing, height=0.6, color=VERMILLION)
+    colour = VERMILLION if losing else INK
+    axes.bar_label(pale if forced > losing else solid, [label], padding=4, size=13, color=colour)

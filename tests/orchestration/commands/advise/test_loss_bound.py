@@ -88,12 +88,22 @@ def test_console_of_chaos_says_that_the_risk_is_that_of_the_worst_type():
     assert risk == "0 to 45% per failover (worst type of fault, 95% confidence)"
 
 
-def test_table_and_chart_of_the_advice_name_the_worst_type():
+def test_advice_has_the_bound_in_its_table_and_only_counts_in_its_chart():
     page = document(advice_on(with_zone_losses()), "")
     assert {"2 of 57", "≤ 28%"} <= {*page.table.rows[1]}
     assert "| zone failure |" in memo_text(page)
     labels = [text.get_text() for text in page.chart.draw().axes[1].texts]
-    assert "2 of 57\nworst fault ≤ 28%" in labels
+    assert "2 of 57" in labels
+
+
+def test_labels_of_the_chart_are_beside_its_bars():
+    run = run_of(failovers("zone", 12, 1, is_refused=True))
+    axes = document(advice_on(run), "").chart.draw().axes[1]
+    label = axes.texts[1]
+    assert not any(
+        label.get_window_extent().overlaps(bar.get_window_extent()) for bar in axes.patches
+    )
+    assert label.get_text() == "1 of 12\n12 forced"
 
 
 def test_harmless_faults_do_not_dilute_the_loss_events():
