@@ -1,4 +1,4 @@
-"""The charts of a chaos run: writes around each fault, and operations around a violation."""
+"""The charts of a chaos run: data loss, writes around each fault, and a violation."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from orchestration.commands.chaos import results
 from orchestration.commands.chaos.results import SHOWN_S, STEP_S, ChaosRun, fault_name
 from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.report import charts, history_chart, sections
-from orchestration.report.charts import MAIN_SIZE_INCHES, PALE, VERMILLION
+from orchestration.report.charts import INK, MAIN_SIZE_INCHES, PALE, VERMILLION
 from orchestration.report.document import Chart, Curves
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -19,12 +20,46 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from orchestration.commands.chaos.results import Contradiction, Part
+    from orchestration.commands.chaos.plan import ChaosPlan
+    from orchestration.commands.chaos.results import Contradiction, Part, QuorumOutcome
     from orchestration.report.document import Point
 
 
 PANEL_INCHES = 1.5
+BAR_INCHES = 0.7
 LEGEND_COLUMNS = 6
+
+
+def draw_losses(plan: ChaosPlan, outcomes: Sequence[QuorumOutcome], footnote: str) -> Figure:
+    size_inches = (MAIN_SIZE_INCHES[0], BAR_INCHES * (len(outcomes) + 2))
+    with charts.style():
+        figure = charts.new_figure("Data loss at each k", "", footnote, size_inches)
+        axes = figure.add_axes((0.13, 0.15, 0.5, 0.72))
+        names = [f"k={outcome.k}" if outcome.k else "k=0\nasync" for outcome in outcomes]
+        # Without a bar for all failovers, a run that lost nothing would have an empty chart.
+        bars = axes.barh(names, [100] * len(outcomes), height=0.6, color=PALE)
+        percents = [100 * outcome.losing / max(outcome.faults, 1) for outcome in outcomes]
+        axes.barh(names, percents, height=0.6, color=VERMILLION)
+        texts = [_loss_label(plan, outcome) for outcome in outcomes]
+        labels = axes.bar_label(bars, texts, padding=8, size=13, annotation_clip=False)
+        for label, outcome in zip(labels, outcomes, strict=True):
+            label.set_color(VERMILLION if outcome.lost else INK)
+        axes.set(xlim=(0, 100), xlabel="Failovers with data loss (%)")
+        axes.invert_yaxis()
+        axes.grid(visible=False)
+    return figure
+
+
+def _loss_label(plan: ChaosPlan, outcome: QuorumOutcome) -> str:
+    if outcome.lost:
+        finding = f"{count(outcome.lost, 'write')} lost"
+    elif outcome.verdict == "violated":
+        finding = "a check failed"
+    elif outcome.verdict == "unknown" or not outcome.faults:
+        return "inconclusive"
+    else:
+        finding = "no loss seen" if plan.keeps_writes(outcome.k) else "loss is still possible"
+    return f"{results.failovers_with_loss(outcome)}\n{finding}"
 
 
 def drawn_faults(run: ChaosRun) -> list[str]:

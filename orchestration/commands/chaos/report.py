@@ -65,22 +65,19 @@ RULES = {
 
 def document(run: ChaosRun, summary: ChaosSummary) -> Document:
     plan, engine = run.manifest.plan, run.manifest.plan.engine
+    main_chart, *other_charts = _charts(run, summary)
     return Document(
         name=summary.run,
         sentence=results.headline(summary.outcomes, plan),
         judgements=[_judgement(plan, summary)],
         results=[*_results(run, summary)],
-        chart=Chart(
-            name="outage",
-            shows="Acknowledged writes per second around each fault",
-            draw=lambda: charts.draw_faults(run, footnote(run, summary)),
-            is_empty=not charts.drawn_faults(run),
-        ),
+        chart=main_chart,
         table=_main_table(plan, summary),
         warnings=Suggestion(summary.advice).after([*_warnings(run, summary)]),
         next_command=summary.next_command,
         blocks=[_loss_table(plan, summary), _downtime_table(plan, summary), _zone_table(summary)],
         details=[
+            *other_charts,
             _checks_table(summary),
             _writes_table(plan, summary),
             *charts.violation_chart(run, footnote(run, summary)),
@@ -99,6 +96,25 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
         ],
         footnote=footnote(run, summary),
     )
+
+
+def _charts(run: ChaosRun, summary: ChaosSummary) -> list[Chart]:
+    """Return the main chart first. Without failovers, the answer is the pause of the writes."""
+    plan = run.manifest.plan
+    throughput = Chart(
+        name="outage",
+        shows="Acknowledged writes per second around each fault",
+        draw=lambda: charts.draw_faults(run, footnote(run, summary)),
+        is_empty=not charts.drawn_faults(run),
+    )
+    if not (plan.leader_faults and summary.outcomes):
+        return [throughput]
+    losses = Chart(
+        name="data_loss",
+        shows="The failovers with data loss and the lost writes at each k",
+        draw=lambda: charts.draw_losses(plan, summary.outcomes, footnote(run, summary)),
+    )
+    return [losses, replace(throughput, heading="Write throughput around each fault")]
 
 
 def _judgement(plan: ChaosPlan, summary: ChaosSummary) -> Judgement:

@@ -486,14 +486,14 @@ def test_chart_of_faults_shows_the_end_of_a_long_outage():
     lines = writes.timeline([slow], "crash"), [0.0] * 59
     parts = [cluster(part=part, timeline={"crash": line}) for part, line in enumerate(lines)]
     run = run_of([slow], *parts)
-    (chart,) = document(run, summarise(run)).charts
+    _, chart = document(run, summarise(run)).charts
     at_s, rate = chart.draw().axes[0].lines[0].get_xydata()[-1]
     assert (at_s > 23, rate) == (True, 10)
 
 
 def test_chart_of_faults_ends_with_its_data():
     run = run_of([lost_leader()], cluster(timeline={"crash": [100.0] * 20 + [None] * 39}))
-    (chart,) = document(run, summarise(run)).charts
+    _, chart = document(run, summarise(run)).charts
     assert not chart.is_empty
     (axes,) = chart.draw().axes
     assert axes.get_xlim() == pytest.approx((-1, 1))

@@ -31,7 +31,7 @@ def test_picture_is_of_the_largest_k_at_which_something_went_wrong():
     fault = lost_leader(k=2, part=1, began_ns=500 * MS, led_ns=700 * MS)
     elsewhere = lost_leader(k=0, part=0, fault="isolate", began_ns=500 * MS, led_ns=700 * MS)
     run = run_of([fault, elsewhere], *parts)
-    [_, chart] = document(run, summarise(run)).charts
+    *_, chart = document(run, summarise(run)).charts
     texts = [text.get_text() for text in chart.draw().findobj(Text) if isinstance(text, Text)]
     assert chart.name == "contradiction"
     assert "At k=2, a scandal." in texts
@@ -52,7 +52,7 @@ def test_weakest_bound_is_reported_where_write_quorums_had_different_numbers():
 def test_run_without_contradictions_has_no_picture_of_one():
     """Nor has one of an older version."""
     run = run_of([lost_leader()])
-    assert [chart.name for chart in document(run, summarise(run)).charts] == ["outage"]
+    assert [chart.name for chart in document(run, summarise(run)).charts] == ["data_loss", "outage"]
 
 
 def test_writes_that_a_partitioned_leader_acknowledged_are_drawn_as_lost():
@@ -64,7 +64,7 @@ def test_writes_that_a_partitioned_leader_acknowledged_are_drawn_as_lost():
     parts = [cluster(k=k, part=k, timeline={"isolate": [100.0] * 59}) for k in (0, 1)]
     run = run_of(faults, *parts)
     run.manifest.plan = make_plan(chaos_request(quorums="0,1"), fresh_seed=1)
-    chart = document(run, summarise(run)).charts[0]
+    chart = document(run, summarise(run)).charts[1]
     areas = [
         collection for collection in chart.draw().findobj(PolyCollection) if collection.get_hatch()
     ]

@@ -138,6 +138,7 @@ def test_run_without_failovers_answers_with_its_downtime(is_blocked, shown):
     run = planned(run_of(rounds, cluster(timeline={})), faults="silent-follower")
     answer = document(run, summarise(run))
     assert shown in answer.sentence
+    assert [chart.name for chart in answer.charts] == ["outage"]
     assert not re.search("failovers with|forced promotion|each failover", media.page(answer))
 
 
@@ -265,10 +266,26 @@ def with_faults(faults, ks):
     return planned(run_of(rounds, *parts), followers=20, quorums=",".join(map(str, ks)))
 
 
+def test_main_chart_shows_the_data_loss_at_each_k():
+    rounds = [lost_leader(k=k) for k in range(4)]
+    rounds += [lost_leader(k=0, lost=["a", "b"]), lost_leader(k=4, in_flight=0)]
+    parts = [cluster(k=k, replicas="mismatch" if k == 3 else "match") for k in range(5)]
+    run = planned(run_of(rounds, *parts), quorums="0-4", further=1)
+    (axes,) = document(run, summarise(run)).charts[0].draw().axes
+    assert [text.get_text() for text in axes.texts] == [
+        "1 of 2\n2 writes lost",
+        "0 of 1\nloss is still possible",
+        "0 of 1\nno loss seen",
+        "0 of 1\na check failed",
+        "inconclusive",
+    ]
+    assert [bar.get_width() for bar in axes.containers[1]] == [50, 0, 0, 0, 0]
+
+
 def test_each_k_has_one_color_in_all_charts():
     run = with_faults(["crash", "pause"], [1, 3])
     page = document(run, summarise(run))
-    panels = page.charts[0].draw().axes
+    panels = page.charts[1].draw().axes
     drawn = [{line.get_label(): line.get_color() for line in axes.lines} for axes in panels]
     interactive = [block.colours for block in page.details if isinstance(block, Curves)]
     assert drawn == interactive == [drawn[0]] * 2
@@ -279,7 +296,7 @@ def test_each_k_has_one_color_in_all_charts():
 @pytest.mark.parametrize(("faults", "ks"), [(1, 1), (3, 4), (5, 8), (9, 21)])
 def test_labels_of_the_throughput_chart_do_not_overlap(faults, ks):
     run = with_faults(FAULTS[:faults], range(ks))
-    figure = document(run, summarise(run)).charts[0].draw()
+    figure = document(run, summarise(run)).charts[1].draw()
     with style():
         figure.canvas.draw()
         areas = [part.get_tightbbox() for part in (*figure.axes, *figure.legends)]
