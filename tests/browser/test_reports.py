@@ -62,6 +62,14 @@ def test_two_ticked_runs_are_compared(root, new_page, assert_usable, monkeypatch
     assert_usable(page)
 
 
+@pytest.mark.parametrize("width", [375, 1_024, 1_366])
+def test_list_of_runs_shows_whole_sentences(root, new_page, width):
+    page = new_page((root / "index.html").as_uri(), offline=True)
+    page.set_viewport_size({"width": width, "height": 768})
+    is_whole = "texts => texts.map(text => text.scrollWidth <= text.clientWidth)"
+    assert {*page.locator(".what").evaluate_all(is_whole)} == {True}
+
+
 def write_report(kind, folder):
     """Write an ordinary report of this kind, and return its page."""
     example = ROOT / "reports" / "example"
