@@ -37,7 +37,7 @@ from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
-from orchestration.text import ABSENT, exact, fixed, latency_decimals
+from orchestration.text import ABSENT, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from orchestration.commands.saturate.results import Point, SaturationSummary
     from orchestration.config.thresholds import Threshold
     from orchestration.findings.figure import Figure as Latency
+    from orchestration.report.charts import LineEnd
     from orchestration.runs.records import Run
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
@@ -66,7 +67,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
         judgements=[_judgement(summary)],
         chart=Chart(
             name="throughput_vs_latency",
-            shows="Latency against throughput for each k",
+            shows="Latency against the offered rate, with the maximum rate of each k",
             draw=lambda: draw_rates(search, summary),
         ),
         table=_main_table(summary),
@@ -100,7 +101,9 @@ def _judgement(summary: SaturationSummary) -> Judgement:
         if result.limited_by or result.reason or result.breach
     ]
     if judgement.tone == "good" and doubtful:
-        return judgement._replace(text=f"doubtful at k={format_quorums(doubtful)}", tone="doubtful")
+        return judgement._replace(
+            text=f"inconclusive at k={format_quorums(doubtful)}", tone="doubtful"
+        )
     return judgement
 
 
@@ -127,7 +130,7 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
     else:
         for reason in dict.fromkeys(result.reason for result in results if result.reason):
             quorums = format_quorums(result.k for result in results if result.reason == reason)
-            yield Caution(f"There is no result for k={quorums}, because {literal(reason)}.")
+            yield Caution(f"The search at k={quorums} is inconclusive, because {literal(reason)}.")
     for result in results:
         if result.found == "at-least" and not result.limited_by:
             limit = saturate_results.describe_search_limit(result)
@@ -137,7 +140,7 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
         if ks := format_quorums(result.k for result in results if result.limited_by == limit):
             yield Caution(f"k={ks}: the rate is a lower bound, because {cause}.", mark=TOO_LOW)
     if any(result.share is not None and result.share_is is None for result in results):
-        yield Caution("The ratio of two lower bounds is unreliable.", mark=UNRELIABLE)
+        yield Caution("The ratio of two lower bounds is inconclusive.", mark=UNRELIABLE)
 
 
 def _method(run: Run) -> Prose:
@@ -243,67 +246,95 @@ def _rates_table(run: Run, summary: SaturationSummary, objective: Threshold) -> 
 # Throughput against latency, all k on one chart: a store sustains what lies left of the bend.
 
 ROOM = 1.35
-LEGEND_COLUMNS = 7  # the default quorums and the SLO
+LABEL_INCHES = 0.3
 
 
 def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
     run = search.counted
+    curves = [(result, _curve(run, result, summary.quantity)) for result in summary.results]
+    width, height = MAIN_SIZE_INCHES
     with report_charts.style():
         figure = report_charts.new_figure(
             saturate_results.title(summary),
-            "Diamonds are the maximum rates, and hollow points are doubtful.",
+            _legend(curves),
             saturate_results.footnote(search.run),
-            MAIN_SIZE_INCHES,
+            (width, max(height, LABEL_INCHES * len(curves))),
         )
-        axes = figure.add_axes((0.13, 0.15, 0.84, 0.68))
+        axes = figure.add_axes((0.13, 0.15, 0.64, 0.72), yscale="log")
+        labels = [_draw_curve(axes, summary, result, curve) for result, curve in curves if curve]
         _set_axes(axes, summary)
-        for result in summary.results:
-            _draw_result(axes, run, summary, result)
-        _draw_objective(axes, summary)
-        axes.legend(
-            loc="lower right",
-            bbox_to_anchor=(1, 1),
-            ncols=LEGEND_COLUMNS,
-            frameon=False,
-            columnspacing=1,
-            handlelength=1,
-            handletextpad=0.4,
-        )
+        axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls="--", zorder=1)
+        labels.append((axes.get_xlim()[1], summary.limit_ms, "SLO", GREY))
+        report_charts.label_line_ends(axes, labels, size=12)
     return figure
 
 
-def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: QuorumResult) -> None:
+def _curve(run: Run, result: QuorumResult, quantity: str) -> dict[float, Latency]:
+    """Return the latency by offered rate, up to the first rate that did not pass.
+
+    Higher rates were offered but not served, and would pass for throughput in a chart.
+    """
+    return {
+        point.rate: latency
+        for point in result.points
+        if (result.next_rate is None or point.rate <= result.next_rate)
+        and (latency := _latency(run, result.k, point, quantity))
+    }
+
+
+def _legend(curves: Sequence[tuple[QuorumResult, dict[float, Latency]]]) -> str:
+    legend = "Diamonds are the maximum rates. Crosses did not pass."
+    hollow = {
+        latency.mark
+        for result, curve in curves
+        for rate, latency in curve.items()
+        if rate != result.next_rate
+    }
+    if meanings := [text for mark, text in marks.DIRECTIONS.items() if mark in hollow]:
+        legend += f" The latency of a hollow point is {series(meanings, 'or')}."
+    return legend
+
+
+def _draw_curve(
+    axes: Axes, summary: SaturationSummary, result: QuorumResult, curve: dict[float, Latency]
+) -> LineEnd:
+    """Draw one k, and return its label, which points at its maximum rate if it has one."""
     colour = report_charts.quorum_colour(result.k, summary.followers)
-    curve = []
-    for point in result.points:
-        latency = _latency(run, result.k, point, summary.quantity)
-        if latency and point.achieved_rate:
-            curve.append(
-                (point.rate if summary.counts_tasks else point.achieved_rate, latency.value)
-            )
-            is_max = point.rate == result.rate and not result.reason
-            fill = "white" if latency.mark or (is_max and result.limited_by) else colour
-            marker, size = ("D", 11) if is_max else ("o", 5)
-            axes.plot(*curve[-1], marker, ms=size, mec=colour, mew=1.5, mfc=fill, zorder=size)
-    axes.plot([x for x, _ in curve], [y for _, y in curve], color=colour, label=f"k={result.k}")
+    axes.plot([*curve], [latency.value for latency in curve.values()], color=colour)
+    labelled = max(curve)
+    for rate, latency in curve.items():
+        marker, size = ("x", 8) if rate == result.next_rate else ("o", 5)
+        if rate == result.rate and not result.reason:
+            marker, size, labelled = "D", 10, rate
+        axes.plot(rate, latency.value, marker, ms=size, **marks.point_style(latency, colour))
+    name = "k unknown" if isinstance(summary.hidden, HiddenQuorum) else f"k={result.k}"
+    return labelled, curve[labelled].value, f"{name}: {_maximum(result)}", colour
+
+
+def _maximum(result: QuorumResult) -> str:
+    if result.found in {"none", "unknown"}:
+        return "none" if result.found == "none" else "inconclusive"
+    rate = f"{saturate_results.rate_in_words(result.rate)}/s"
+    if result.breach:
+        return rate + UNRELIABLE
+    return f"≥ {rate}" if result.found == "at-least" or result.limited_by else rate
 
 
 def _set_axes(axes: Axes, summary: SaturationSummary) -> None:
     from matplotlib.ticker import LogLocator, NullLocator  # noqa: PLC0415 - see report/charts.py
 
-    axes.set(xlabel=summary.rate_unit, ylabel=f"{summary.quantity} latency (ms)")
-    for axis, set_scale in ((axes.xaxis, axes.set_xscale), (axes.yaxis, axes.set_yscale)):
-        set_scale("log")
-        axis.set_major_locator(LogLocator(10, subs=(1.0, 3.0)))
-        axis.set_minor_locator(NullLocator())
-        axis.set_major_formatter(lambda value, _: exact(value))
-
-
-def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
     low, high = axes.get_ylim()
-    axes.set_ylim(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM))
-    # The title states the SLO. A label beside its line would hide the points that matter most.
-    axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls="--", zorder=1, label="SLO")
+    axes.set(
+        xlabel=f"offered {summary.rate_unit}",
+        ylabel=f"{summary.quantity} latency (ms)",
+        xlim=(0, None),
+        ylim=(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM)),
+    )
+    axes.locator_params(axis="x", nbins=5, min_n_ticks=4)
+    axes.yaxis.set_major_locator(LogLocator(10, subs=(1.0, 3.0)))
+    axes.yaxis.set_minor_locator(NullLocator())
+    for axis in (axes.xaxis, axes.yaxis):
+        axis.set_major_formatter(lambda value, _: exact(value))
 
 
 # --------------------------------------------------------------------------------------------------

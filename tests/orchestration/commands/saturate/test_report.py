@@ -7,6 +7,7 @@ import re
 import pytest
 
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
+from orchestration.commands.saturate.results import rate_in_words
 from orchestration.runs.folder import run_type_name
 from orchestration.runs.records import UnreadableRunError
 from tests.orchestration.commands.saturate.documents import EXAMPLE, assert_short, document_of
@@ -48,7 +49,7 @@ def busy(rate, n):
         ({0: limited(9_000, 1_500), 3: busy}, ["^", "^"], r"\d+%\?"),
     ],
 )
-def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, stores, marks, share):
+def test_limited_rate_is_marked_and_decides_no_comparison(folder, stores, marks, share):
     summary_of(folder, STORES | stores)
     document = document_of(folder)
     _, rates, shares, *_ = document.table.columns
@@ -60,8 +61,23 @@ def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, sto
     assert [warning.mark for warning in document.warnings] == explained_marks
     assert ("at least" in document.sentence) == bool(marks[1])
     assert ("%" in document.sentence) == (document.judgements[-1].tone == "good") == (not stores)
-    diamonds = [line for line in document.chart.draw().axes[0].lines if line.get_marker() == "D"]
-    assert [line.get_markerfacecolor() == "white" for line in diamonds] == [*map(bool, marks)]
+    *labels, _ = document.chart.draw().axes[0].texts
+    assert ["≥" in label.get_text() for label in labels] == [*map(bool, marks)]
+
+
+@pytest.mark.parametrize("name", ["saturate", "shop-saturate"])
+def test_chart_labels_each_maximum_and_ends_at_the_next_rate(name):
+    results = SATURATE.summarise(SATURATE.read(EXAMPLE / name)).results
+    (axes,) = document_of(EXAMPLE / name).chart.draw().axes
+    for result, label in zip(results, axes.texts[:-1], strict=True):
+        assert label.get_text().endswith(f" {rate_in_words(result.rate)}/s")
+        assert label.xy[0] == result.rate
+    crosses = [line.get_xdata()[0] for line in axes.lines if line.get_marker() == "x"]
+    assert crosses == [result.next_rate for result in results]
+    assert axes.get_xlabel().startswith("offered ")
+    low, high = axes.get_xlim()
+    assert high < 1.1 * max(crosses)
+    assert sum(low <= tick <= high for tick in axes.get_xticks()) >= 4
 
 
 @pytest.mark.extended
