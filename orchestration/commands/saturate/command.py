@@ -48,9 +48,12 @@ if TYPE_CHECKING:
     from orchestration.runs.records import TrialRow
 
 
-# The announcement estimates how long it takes to find this rate, as an example.
+# The result is not known in advance, so the expected duration is that of finding this rate.
 EXAMPLE_RATE_PER_S = 5_000.0
 EXAMPLE_TASKS_PER_S = 100.0
+# A real search takes about this many times as long as an undisturbed one: confirmations fail near
+# the limit, and an overloaded trial must work off its backlog.
+DETOUR_FACTOR = 2
 # The burn-in of an application measures about this many tasks.
 BURN_IN_TASKS = 50
 
@@ -114,24 +117,23 @@ def saturate(request: SaturateRequest, output: OutputOptions, *, fresh_seed: int
             run_type=SATURATE,
             saturation=msgspec.to_builtins(goal),
         )
-        longest_s = _longest_s(scenario, goal)
+        _, expected_s = _expected(scenario, goal)
         subject = f"the maximum throughput at {count(len(goal.quorums), 'write quorum')}"
-        duration = f"{announcement(subject, longest_s, at_most=True)} {_example(scenario, goal)}"
-        benchmark = replace(benchmark, announcement=duration)
+        benchmark = replace(benchmark, announcement=announcement(subject, expected_s))
         return run_benchmark(benchmark, partial(_measure, request, goal), guard, output)
 
 
 def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
-    """Print what would be done and the longest time that it takes; start nothing."""
+    """Print what would be done and how long it takes; start nothing."""
     scenario, goal = plan_run(request, fresh_seed=fresh_seed)
     most = goal.search.most_trials
-    longest_s = _longest_s(scenario, goal)
+    _, expected_s = _expected(scenario, goal)
     plan = {
         "scenario": scenario.as_dict(),
         "clusters": msgspec.to_builtins(scenario.clusters()),
         "saturation": msgspec.to_builtins(goal),
         "most_trials": most * len(goal.quorums),
-        "longest_duration_s": round(longest_s, 1),
+        "longest_duration_s": round(_longest_s(scenario, goal), 1),
     }
     rates = goal.search
     workload = scenario.custom.name if scenario.custom else scenario.workload
@@ -147,22 +149,19 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
         f"{rate_in_words(rates.first_rate_per_s)}, to within {exact(100 * rates.precision)}%.\n"
         f"Trials: at most {most} per k, including {rates.confirm} to confirm.\n"
         f"Seed: {scenario.seed}.\n"
-        f"Duration: up to {limits.format_duration(longest_s)}. {_example(scenario, goal)}"
+        f"Duration: about {limits.format_duration(expected_s)}."
     )
     return print_plan(plan, text, is_json=is_json)
 
 
-def _example(scenario: Scenario, goal: Goal) -> str:
-    """Return how long an ordinary search takes, which is far less than the longest one."""
+def _expected(scenario: Scenario, goal: Goal) -> tuple[int, float]:
+    """Return the trials per k and the seconds of an ordinary run."""
     rate_per_s = EXAMPLE_TASKS_PER_S if scenario.has_plain_users else EXAMPLE_RATE_PER_S
     trials, confirming = trials_to_find(goal.search, rate_per_s), goal.search.confirm
     measured_s = confirming * goal.confirm_duration_s(scenario, rate_per_s)
     measured_s += (trials - confirming) * goal.search_duration_s(scenario, rate_per_s)
-    duration = limits.format_duration(_duration_s(scenario, goal, trials, measured_s))
-    return (
-        f"If every k sustains {exact(rate_per_s)} {scenario.rate_unit}, the search needs "
-        f"{count(trials, 'trial')} per k and about {duration}."
-    )
+    trials *= DETOUR_FACTOR
+    return trials, _duration_s(scenario, goal, trials, DETOUR_FACTOR * measured_s)
 
 
 def _longest_s(scenario: Scenario, goal: Goal) -> float:
@@ -228,9 +227,8 @@ def search(goal: Goal, measurement: Measurement) -> None:
     """
     attempts: dict[int, list[Attempt]] = {k: [] for k in goal.quorums}
     shuffler = random.Random(measurement.scenario.seed)  # noqa: S311 - reproducible, no secret
-    most = goal.search.most_trials
-    longest_s = _longest_s(measurement.scenario, goal)
-    with measurement.progress.running(len(goal.quorums) * most, expected_s=longest_s, at_most=True):
+    trials, expected_s = _expected(measurement.scenario, goal)
+    with measurement.progress.running(len(goal.quorums) * trials, expected_s):
         while block := _find(goal, measurement, attempts):
             shuffler.shuffle(block)
             for k in block:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -10,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from orchestration.analysis.search import trials_to_find
 from orchestration.cli import sweep
 from orchestration.cli.main import run as run_command
 from orchestration.commands.saturate.command import search as search_rates
@@ -264,7 +264,7 @@ def test_dry_run_states_the_bound_and_starts_nothing(command, capsys):
         "10%",
         "262 to 100,000",
         f"at most {PLAIN.search.most_trials} ",
-        f"needs {trials_to_find(PLAIN.search, 5_000)} trials per k",
+        "Duration: about ",
     ):
         assert words in out
 
@@ -276,7 +276,14 @@ def test_search_announces_its_duration(command, monkeypatch, tmp_path):
         lambda session, *_: sessions.append(session) or 0,
     )
     assert command("--k", "0,2", "--out", str(tmp_path / "reports")) == 0
-    assert "at 2 write quorums will take up to " in sessions[0].announcement
+    assert re.fullmatch(r"\D+ 2 write quorums will take about \d min\.", sessions[0].announcement)
+
+
+def test_progress_shows_the_expected_time_and_not_the_longest(tmp_path, monkeypatch):
+    times = []
+    monkeypatch.setattr(Heard, "trial_started", lambda self, *_: times.append(self.time_left()))
+    search(tmp_path, FakeCluster(), sustaining(dict.fromkeys(GOAL.quorums, 100)))
+    assert times[0].startswith("about ")
 
 
 def test_dry_run_as_json_has_the_goal(command, capsys):
