@@ -24,7 +24,7 @@ from orchestration.findings.validity import (
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import TrialRow
 from orchestration.trials.audit import FOREIGN_SHARE
-from orchestration.trials.delivery import unmeasured_lag_ms
+from orchestration.trials.delivery import missing_queue_ms, unmeasured_lag_ms
 
 _UNDERSTATING: Final = frozenset({Code.MANY_ERRORS, Code.UNANSWERED, Code.QUORUM_BYPASSED})
 
@@ -85,7 +85,7 @@ def _with_bounds(
     figure: Figure, estimate: Estimate, trials: Sequence[TrialRow], statistic: str
 ) -> Figure:
     below_ms = possible_distortion_ms(trials, statistic)
-    above_ms = fmean(map(unmeasured_lag_ms, trials))
+    above_ms = fmean(map(missing_queue_ms, trials))
     if figure.is_valid and not below_ms and not above_ms:
         return figure
     least_ms, most_ms = _ends(estimate)

@@ -29,10 +29,9 @@ PLANNED_STEPS_WEIGHT = 3
 SHORT_CAUSES = {"machine-bound": "busy machine", "generator-bound": "load generator lagged"}
 
 
-def announcement(what: str, expected_s: float, *, at_most: bool = False) -> str:
+def announcement(what: str, expected_s: float) -> str:
     """Return the sentence with which a run says how long it will take."""
-    bound = "up to" if at_most else "about"
-    return f"Measuring {what} will take {bound} {format_duration(expected_s)}."
+    return f"Measuring {what} will take about {format_duration(expected_s)}."
 
 
 class Progress:
@@ -45,7 +44,6 @@ class Progress:
         self._clock = clock
         self._total = self._done = self._done_before = 0
         self._expected_s: float | None = None
-        self._is_upper_bound = False
         self._started_at = self._last_step_at = clock()
 
     def say(self, text: str, *, is_result: bool = False) -> None:
@@ -57,17 +55,16 @@ class Progress:
 
     @contextmanager
     def running(
-        self, total: int, expected_s: float | None = None, *, done: int = 0, at_most: bool = False
+        self, total: int, expected_s: float | None = None, *, done: int = 0
     ) -> Iterator[None]:
         """Track the steps of a run: its trials or faults.
 
         Args:
             expected_s: how long the remaining steps should take.
             done: how many steps were finished before the run was resumed.
-            at_most: whether the run may end before ``total`` steps.
         """
         self._total, self._done, self._done_before = total, done, done
-        self._expected_s, self._is_upper_bound = expected_s, at_most
+        self._expected_s = expected_s
         self._started_at = self._last_step_at = self._clock()
         yield
 
@@ -85,7 +82,7 @@ class Progress:
         step_s = seconds / steps
         in_step_s = min(self._clock() - self._last_step_at, step_s)
         left = format_duration(max(remaining * step_s - in_step_s, 1.0))
-        return f"{'up to' if self._is_upper_bound else 'about'} {left} left"
+        return f"about {left} left"
 
     def show(self, text: str, *, advance: int = 0) -> None:
         """Show the current step on a live view, and add ``advance`` to the finished steps."""
@@ -95,6 +92,7 @@ class Progress:
     def trial_started(self, trial: PlannedTrial, index: int) -> None:
         """``index`` counts from 0."""
         del trial
+        self._total = max(self._total, index + 1)  # a search can need more trials than expected
         self._reach(index)
 
     def row(self, row: TimelineRow) -> None:
@@ -155,16 +153,15 @@ class LiveProgress(Progress):
 
     @contextmanager
     def running(
-        self, total: int, expected_s: float | None = None, *, done: int = 0, at_most: bool = False
+        self, total: int, expected_s: float | None = None, *, done: int = 0
     ) -> Iterator[None]:
-        self._bar.update(self._task, total=total)
         live = Live(
             get_renderable=self._render,
             console=self._console,
             refresh_per_second=REFRESH_PER_S,
             transient=True,
         )
-        with super().running(total, expected_s, done=done, at_most=at_most), live:
+        with super().running(total, expected_s, done=done), live:
             yield
 
     def show(self, text: str, *, advance: int = 0) -> None:
@@ -190,7 +187,7 @@ class LiveProgress(Progress):
         return ""  # the bar shows the time remaining
 
     def _render(self) -> RenderableType:
-        self._bar.update(self._task, completed=self._done, left=self.time_left())
+        self._bar.update(self._task, total=self._total, completed=self._done, left=self.time_left())
         return Group(self._bar, *filter(None, (self._load, self._replicas)))
 
 

@@ -64,6 +64,14 @@ def unmeasured_lag_ms(row: TrialRow) -> float:
     return row.pause_ms or row.receive_delay_ms.mean or 0.0
 
 
+def missing_queue_ms(row: TrialRow) -> float:
+    """How much longer a request could have queued if no user of a closed loop had been held up."""
+    if row.users and row.achieved_rate and _lost_share(row) >= LOST_SHARE:
+        # That much lag also changes the order of the requests, so allow for a turn of every user.
+        return 1_000 * row.users / row.achieved_rate
+    return unmeasured_lag_ms(row)
+
+
 def _lost_share(row: TrialRow) -> float:
     if row.cause.code == Code.GENERATOR_CPU:
         return 1.0

@@ -176,11 +176,9 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     """Each figure of the main k, and the result of its threshold."""
     folder = run_in(stored / "finished")
     before = json.loads((folder / "summary.json").read_text("utf-8"))
-    (status,) = (threshold["status"] for threshold in before["thresholds"])
-    if before["cells"][0]["stamp"] == "machine-bound":
-        status = "passed"  # that version did not accept an upper bound
-    reported = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
-    assert [threshold["status"] for threshold in reported["thresholds"]] == [status]
+    reported = printed(capsys, "report", folder)
+    # One version has "unknown", because it did not accept an upper bound at k=0.
+    assert [threshold["status"] for threshold in reported["thresholds"]] == ["passed"]
     old, new = before["cells"][-1], reported["cells"][-1]
     assert_keeps_latency(old, new, folder)
     for name in ("writes", "difference_ms", "over_memory_ms"):

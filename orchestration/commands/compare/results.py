@@ -460,7 +460,8 @@ def _with_size(
         return now.value > max(tolerance.factor * from_ms, from_ms + tolerated_ms)
 
     is_steady = name in tolerance.steady
-    usual_ms = old.value if is_steady else old.bounds.most
+    highest_ms = max(old.ci95 or [old.value]) if old.is_valid else old.bounds.most
+    usual_ms = old.value if is_steady else highest_ms
     return replace(
         metric,
         tolerated_ms=tolerated_ms,

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
 LIMITS = {
-    "machine": "this machine's CPUs were overloaded",
+    "machine": "this machine's CPUs were busy",
     "generator": "the load generator fell behind",
 }
 
@@ -95,15 +95,11 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
 
 def _judgement(summary: SaturationSummary) -> Judgement:
     judgement = sections.measured(summary.verdict, summary.status)
-    doubtful = [
-        result.k
-        for result in summary.results
-        if result.limited_by or result.reason or result.breach
-    ]
-    if judgement.tone == "good" and doubtful:
-        return judgement._replace(
-            text=f"inconclusive at k={format_quorums(doubtful)}", tone="doubtful"
-        )
+    inconclusive = [result.k for result in summary.results if result.reason or result.breach]
+    bounds = [result.k for result in summary.results if result.limited_by]
+    for text, ks in (("inconclusive", inconclusive), ("lower bound", bounds)):
+        if judgement.tone == "good" and ks:
+            return judgement._replace(text=f"{text} at k={format_quorums(ks)}", tone="doubtful")
     return judgement
 
 

@@ -239,7 +239,7 @@ def why_open(sweep, requirement, losses=(), searches=()):
         ("postgres-3000", "outage<9s", "chaos --engine postgres --followers 5 --k 0,2"),
         ("delay-1000", "outage<9s", "chaos --engine kv --followers 5 --delay 1:3 --k 0,3"),
         ("delay-1000", "rate>=700/s", "--followers 5 --delay 1:3 --k 0,3 --start 700"),
-        ("no-delay-100", "p50<0.35ms", "--delay 5:10"),
+        ("no-delay-100", "p50<1ms", "--delay 5:10"),
         ("closed-loop", "p50<9ms", "--trials 5"),
     ],
 )
@@ -251,7 +251,7 @@ def test_advice_has_the_whole_command(name, requirement, ending):
 
 
 def test_advice_passes_on_that_nothing_helps():
-    why = why_open(recorded("short-delay-30"), "p50<0.45ms")
+    why = why_open(recorded("short-delay-30"), "p50<1ms")
     assert "this machine cannot measure" in why
     assert "quorumeter" not in why
 

@@ -23,7 +23,7 @@ TEXTS = [
 
 def rows():
     """Trials of k from 0 to 5; at 5 the generator was late."""
-    late = {"stamp": "generator-bound", "reason": "requests left late"}
+    late = {"stamp": "generator-bound", "reason": "requests left late", "dropped": 1}
     return [row | (late if row["k"] == 5 else {}) for row in simulated.sweep(writes=200)]
 
 

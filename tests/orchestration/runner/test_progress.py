@@ -98,7 +98,7 @@ def test_a_trial_that_does_not_count_says_so():
     burn_in, again = text.getvalue().splitlines()
     assert burn_in.startswith("[not counted] k=3, warm-up trial  99.8/s")
     assert again.startswith("[will be repeated] k=3, trial 1")
-    assert again.endswith("ms  load generator lagged")
+    assert again.endswith("  load generator lagged")
 
 
 def test_a_terminal_sees_the_running_trial_and_the_replicas():
@@ -191,9 +191,9 @@ def test_a_resumed_run_estimates_only_its_missing_trials():
 def test_the_bar_shows_the_time_remaining():
     out, text = console(is_terminal=True)
     progress = LiveProgress(out, lambda: None, clock=lambda: 0.0)
-    with progress.running(4, 600.0, at_most=True):
+    with progress.running(4, 600.0):
         out.print(progress._render())
-    assert "0/4 up to 10 min left" in text.getvalue()
+    assert "0/4 about 10 min left" in text.getvalue()
 
 
 def test_line_of_a_trial_names_a_stall_and_no_percentile_of_too_few_requests():

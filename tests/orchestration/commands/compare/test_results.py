@@ -534,7 +534,8 @@ def test_negligible_increase_at_k0_decides_nothing_beside_the_cost_of_k(make):
         return make(name, simulated.sweep(ks, trials=5, cost_ms=cost_ms))
 
     comparison = compare(run("base", [0, 1], 0.2), run("new", [0, 1], 0.4))
-    assert not (comparison.has_regression or comparison.unconfirmed_increases)
+    assert not comparison.has_regression
+    assert not comparison.unconfirmed_increases
     assert comparison.sentence.startswith("No regression was found: the mean latency at k=1 went")
     assert compare(run("only", [0], 0.2), run("slower", [0], 0.4)).has_regression
 

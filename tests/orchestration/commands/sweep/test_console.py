@@ -78,7 +78,7 @@ def test_a_stall_in_a_run_that_recorded_none_is_inferred(make_run):
 @pytest.mark.parametrize(
     ("rows", "thresholds", "judgement", "code"),
     [
-        (stamped("generator-bound", 0), [], "doubtful", 2),
+        (stamped("generator-bound", 0, dropped=1), [], "doubtful", 2),
         (stamped("saturated", 0), [], "doubtful", 2),
         (stamped("invalid", 0, 1), [], "doubtful", 2),
         (stamped("invalid", 1, ks=(1, 2)), [], "doubtful", 2),
@@ -93,6 +93,7 @@ def test_a_stall_in_a_run_that_recorded_none_is_inferred(make_run):
         (stamped("invalid", 0), ["p99 < 1s at k=3"], "doubtful", 0),
         # The baseline's error is too small to matter for the added latencies.
         (stamped("machine-bound", 0), [], "good", 0),
+        (stamped("generator-bound", 0), [], "good", 0),
         (stamped("invalid", 5), [], "doubtful", 0),
         (simulated.sweep([2]), [], "good", 0),
     ],

@@ -51,7 +51,7 @@ def test_only_the_load_changes(make_run, options, tmp_path, monkeypatch, capsys)
 
 def test_the_advice_says_that_a_rate_replaces_the_clients(make_run):
     """Clients that contend for one row measure something that a fixed rate does not."""
-    summary = summarise(make_run(stamped("generator-bound", 0, **CLOSED)))
+    summary = summarise(make_run(stamped("generator-bound", 0, pause_ms=50.0, **CLOSED)))
     assert "instead of in a closed loop" in summary.advice
 
 
