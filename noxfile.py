@@ -80,6 +80,7 @@ PURE_MODULES = (
     "orchestration/config/scenario.py",
     "orchestration/config/thresholds.py",
     "orchestration/trials/audit.py",
+    "orchestration/trials/delivery.py",
 )
 
 # Database servers from conda-forge (Linux, macOS), since many systems lack them. Those that need

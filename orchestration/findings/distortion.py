@@ -22,7 +22,8 @@ def possible_distortion_ms(trials: Sequence[TrialRow], statistic: str) -> float:
     contention_ms = latency.value * fmean(map(_contention_share, trials))
     lag_ms = max(generator_part_ms(trials, statistic), 0.0)
     own_wait_ms = fmean(_generator_wait_ms(row, latency.value) for row in trials)
-    estimate_ms = SAFETY_FACTOR * (contention_ms + lag_ms) + own_wait_ms
+    # The lag includes some of that wait, so they do not add up.
+    estimate_ms = SAFETY_FACTOR * contention_ms + max(SAFETY_FACTOR * lag_ms, own_wait_ms)
     return max(min(estimate_ms, latency.value - _link_delay_ms(trials[0], statistic)), 0.0)
 
 

@@ -32,7 +32,7 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     row = for_slo(row, objective)
     name = objective.quantity
     is_late = row.status == "generator-bound"
-    if is_late and not has_kept_up(row):
+    if is_late and (row.errors or not has_kept_up(row)):
         return "generator-bound"
     if row.status == "saturated" or has_failed(row):
         return "missed"

@@ -249,9 +249,14 @@ def finding(outcome: ThresholdResult) -> str:
         if others := [check for check in deciding if check is not worst]:
             text += f" (also {in_words(outcome.status)} at {listed(others, among=checks)})"
     else:
-        obstacles = ", ".join(dict.fromkeys(check.obstacle for check in deciding))
+        obstacles = ", ".join(dict.fromkeys(map(_obstacle, deciding)))
         text = f"{obstacles} at {listed(deciding, among=checks)}"
     return f"{text}; {outcome.reason}" if outcome.reason else text
+
+
+def _obstacle(check: Check) -> str:
+    is_short = check.figure and Reason(Code.LOAD_NOT_DELIVERED) in check.figure.reasons
+    return "load not delivered" if is_short else check.obstacle
 
 
 def details(outcome: ThresholdResult) -> str:

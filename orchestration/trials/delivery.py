@@ -30,6 +30,8 @@ POOLED_GROWTH_SHARE: Final = 0.02
 POOLED_DEVIATIONS: Final = 3.0
 # The users of a closed loop have not sent their load if lag took more of their time.
 LOST_SHARE: Final = 0.05
+# On a hot row, p95 falls by about this many times the lag per request, which evens out the queue.
+QUEUE_PER_LAG: Final = 4.0
 # Requests waited in the load generator, so fewer than planned were at the cluster at once.
 HELD_BACK: Final = frozenset({Code.CONNECTION_LIMIT, Code.FEW_USERS})
 
@@ -38,9 +40,10 @@ def has_kept_up(row: TrialRow) -> bool:
     """Whether the requests were answered at the rate at which they were due."""
     if row.status in {"ok", "machine-bound", "saturated"}:
         return row.status != "saturated"
-    # The audit ended before its rules on the rate, so only a trial without any sign of it counts.
+    # The audit ended before its rules on the rate, so apply their limits without allowances.
     growth = 0 if row.users else row.open_at_end - row.open_at_start
-    is_complete = not (row.errors or row.dropped or row.unfinished)
+    has_errors = has_many_errors(sum(row.errors.values()), row.samples)
+    is_complete = not (has_errors or row.dropped or row.unfinished)
     return is_complete and growth <= (1 - ACCOUNTED_SHARE) * row.offered
 
 
@@ -66,17 +69,17 @@ def unmeasured_lag_ms(row: TrialRow) -> float:
 
 def missing_queue_ms(row: TrialRow) -> float:
     """How much longer a request could have queued if no user of a closed loop had been held up."""
-    if row.users and row.achieved_rate and _lost_share(row) >= LOST_SHARE:
-        # That much lag also changes the order of the requests, so allow for a turn of every user.
-        return 1_000 * row.users / row.achieved_rate
-    return unmeasured_lag_ms(row)
+    return 0.0 if row.rate else QUEUE_PER_LAG * _lost_ms(row)
+
+
+def _lost_ms(row: TrialRow) -> float:
+    return unmeasured_lag_ms(row) + (row.receive_delay_ms.mean or 0.0)
 
 
 def _lost_share(row: TrialRow) -> float:
     if row.cause.code == Code.GENERATOR_CPU:
         return 1.0
-    lost_ms = unmeasured_lag_ms(row) + (row.receive_delay_ms.mean or 0.0)
-    return lost_ms / 1_000 * (row.achieved_rate or 0.0) / (row.users or 1)
+    return _lost_ms(row) / 1_000 * (row.achieved_rate or 0.0) / (row.users or 1)
 
 
 def has_growing_backlog(trials: Sequence[TrialRow]) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, replace
+from statistics import fmean
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -59,6 +60,7 @@ class MetricValues:
         values: one per trial; none if the metric is not valid.
         figure: that of a latency, even if it is not valid.
         samples: the successful requests.
+        rate: the same per second, even if that is not valid.
         is_short: whether the metric lacks nothing but samples.
         has_failures: whether over 1% of the requests failed.
         is_slowed: whether it is not valid only because of CPU contention or lag.
@@ -70,6 +72,7 @@ class MetricValues:
     reason: str = ""
     figure: Figure | None = None
     samples: int = 0
+    rate: float = 0.0
     is_short: bool = False
     has_failures: bool = False
     is_slowed: bool = False
@@ -110,6 +113,7 @@ def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
     metric = MetricValues(
         figure=latency_figure(trials, name) if name in STATISTICS else None,
         samples=samples_of(trials),
+        rate=fmean(row.achieved_rate or 0.0 for row in trials),
         has_failures=many_errors_of(trials, trials[0].operation) is not None,
         distortion_ms=possible_distortion_ms(trials, name) if name in STATISTICS else 0.0,
     )

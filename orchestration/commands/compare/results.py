@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from orchestration.analysis.changes import (
+    ASSUMED_PERCENT,
     LARGE_PERCENT,
     LEAST_PERCENT,
     Calibrated,
@@ -74,6 +75,8 @@ BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 # The others often differ by `LARGE_PERCENT` between equal runs, so their increase counts from the
 # upper end of BASE's interval.
 STEADY = frozenset({"mean", "p50"})
+# Whatever k costs, noise does not both double one of those and add more than this to it.
+MOST_NOISE_MS = 2.0
 # These conditions may differ, because they only change which trials are run.
 FREE = frozenset({"quorums", "trials"})
 
@@ -314,10 +317,13 @@ class _Tolerance(NamedTuple):
     factor: float
     steady: frozenset[str] = STEADY
 
-    def ms(self, name: str, *, is_marked: bool) -> float:
+    def ms(self, name: str, base_ms: float, *, is_marked: bool) -> float:
         if not (is_marked or self.is_asynchronous):
             return NEGLIGIBLE_MS
-        return max(NEGLIGIBLE_MS, LARGE_PERCENT / 100 * self.costs_ms.get(name, 0.0))
+        tolerated_ms = LARGE_PERCENT / 100 * self.costs_ms.get(name, 0.0)
+        if name in STEADY:
+            tolerated_ms = min(tolerated_ms, max(base_ms, MOST_NOISE_MS))
+        return max(NEGLIGIBLE_MS, tolerated_ms)
 
 
 def _tolerance(
@@ -423,6 +429,8 @@ def _compare_metric(
         metric = _with_size(metric, name, base, new, tolerance)
     elif name == RATE and base.mean and new.mean:
         metric = replace(metric, is_large=base.mean > tolerance.factor * new.mean)
+    elif name == RATE:
+        metric = replace(metric, is_uncompared=base.rate > tolerance.factor * new.rate)
     runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
     if reason := ", and ".join(f"{run} {each.reason}" for run, each in runs.items() if each.reason):
         if base.is_bounded and new.is_bounded:
@@ -436,13 +444,19 @@ def _compare_metric(
     # Without a calibration a restart may change a metric by more than the margin.
     margin_percent = tolerance.margin_percent if restarts else None
     verdict = _verdict(name, judge(measured, floor.percent, margin_percent))
-    is_unclear = _is_excused(base, new, tolerance) if verdict in WORSE else metric.is_large
+    if verdict == "slower" and base.mean and new.mean:
+        increase_ms = new.mean - base.mean
+        if tolerance.is_asynchronous and increase_ms <= NEGLIGIBLE_MS:
+            verdict = "unclear"
+        elif increase_ms <= new.distortion_ms - base.distortion_ms:
+            # A busier machine can explain it, which neither confirms nor refutes it.
+            verdict, metric = "unclear", replace(metric, is_large=True)
     return replace(
         metric,
         change_percent=(measured.low, measured.estimate, measured.high),
         floor_percent=floor.percent,
         floor_source=floor.source,
-        verdict="unclear" if is_unclear else verdict,
+        verdict="unclear" if metric.is_large and verdict not in WORSE else verdict,
     )
 
 
@@ -454,7 +468,7 @@ def _with_size(
     The noise of NEW excuses nothing, because a regression can consist of stalls.
     """
     old, now = cast("Figure", base.figure), cast("Figure", new.figure)
-    tolerated_ms = tolerance.ms(name, is_marked=bool(old.mark or now.mark))
+    tolerated_ms = tolerance.ms(name, old.value, is_marked=bool(old.mark or now.mark))
 
     def is_large(from_ms: float) -> bool:
         return now.value > max(tolerance.factor * from_ms, from_ms + tolerated_ms)
@@ -473,27 +487,17 @@ def _with_size(
 def _compare_bounds(metric: MetricChange, reason: str, tolerance: _Tolerance) -> MetricChange:
     """Compare a metric of which CPU contention or lag has marked at least one side."""
     if not (metric.base_figure and metric.new_figure):
-        # A shape follows from its percentiles, and the whole load was served.
         return replace(metric, reason=reason)
     old, new = metric.base_figure.bounds, metric.new_figure.bounds
     if new.least > tolerance.factor * old.most + NEGLIGIBLE_MS:
         return replace(metric, verdict="slower", is_uncompared=False)
     if old.least > tolerance.factor * new.most + NEGLIGIBLE_MS:
         return replace(metric, verdict="faster")
-    if metric.is_large:
-        return replace(metric, verdict="unclear", is_uncompared=False)
+    if metric.is_large or new.least > (1 + ASSUMED_PERCENT / 100) * old.most + NEGLIGIBLE_MS:
+        return replace(metric, verdict="unclear", is_large=True, is_uncompared=False)
     if metric.is_uncompared:
         return replace(metric, reason=reason)
     return replace(metric, verdict="within noise")
-
-
-def _is_excused(base: MetricValues, new: MetricValues, tolerance: _Tolerance) -> bool:
-    """Whether a significant increase is negligible at k=0, or a busier machine can explain it."""
-    if not (base.figure and new.figure):
-        return False
-    negligible_ms = NEGLIGIBLE_MS if tolerance.is_asynchronous else 0.0
-    increase_ms = new.figure.value - base.figure.value
-    return increase_ms <= max(negligible_ms, new.distortion_ms - base.distortion_ms)
 
 
 def _verdict(name: str, outcome: Direction) -> ChangeVerdict:
@@ -654,7 +658,7 @@ def _hidden_ms(metric: MetricChange) -> float:
         return 0.0
     most_ms = new.bounds.most - old.bounds.least
     if metric.change_percent:
-        most_ms = old.value * metric.change_percent[2] / 100
+        most_ms = min(most_ms, old.value * metric.change_percent[2] / 100)
     return max(most_ms, metric.tolerated_ms or 0.0)
 
 

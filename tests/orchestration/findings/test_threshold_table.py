@@ -141,4 +141,4 @@ def test_console_shows_thresholds_at_any_width(make_run, width):
     assert "…" not in text
     words = re.sub(r"\s", "", text)
     assert (words.count("FAILED:"), words.count("inconclusive:")) == (1, 4)
-    assert words.count("generator-bound") == 3
+    assert words.count("generator-bound") + words.count("loadnotdelivered") == 3

@@ -548,6 +548,25 @@ def test_increase_that_a_busier_machine_explains_is_not_confirmed(make, share, v
     assert (metric.verdict, metric.is_large) == (verdict, True)
 
 
+@pytest.mark.parametrize("stamp", ["ok", "machine-bound"])
+def test_busy_machine_does_not_let_slower_links_pass(make, stamp):
+    rows = simulated.sweep([0, 3], 9, delay_ms=(0.0, 122.0), contention_share=0.1, stamp=stamp)
+    comparison = compare(make("base", simulated.sweep([0, 3], 9)), make("new", rows))
+    assert comparison.has_regression or comparison.unconfirmed_increases
+
+
+def test_costly_k_does_not_excuse_a_manifold_mean_at_k0(make):
+    rows = simulated.sweep([0], cost_ms=6.0, stamp="machine-bound") + simulated.sweep([3])
+    comparison = compare(make("base", simulated.sweep([0, 3])), make("new", rows))
+    assert comparison.sentence.startswith("NEW may be worse: the mean latency at k=0 rose")
+
+
+def test_lag_does_not_hide_a_lower_throughput(make):
+    rows = simulated.sweep([1], rate=None, users=10)
+    slower = changed(rows, 1, stamp="generator-bound", achieved_rate=50.0)
+    assert compare(make("base", rows), make("new", slower)).has_uncompared_metrics
+
+
 def test_busy_base_that_could_hide_a_regression_does_not_pass(make):
     busy = simulated.sweep([0], cost_ms=20.0, stamp="machine-bound", contention_share=0.5)
     comparison = compare(make("base", busy), make("new", simulated.sweep([0], cost_ms=20.0)))
