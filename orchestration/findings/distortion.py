@@ -24,7 +24,7 @@ def possible_distortion_ms(trials: Sequence[TrialRow], statistic: str) -> float:
     own_wait_ms = fmean(_generator_wait_ms(row, latency.value) for row in trials)
     # The lag includes some of that wait, so they do not add up.
     estimate_ms = SAFETY_FACTOR * contention_ms + max(SAFETY_FACTOR * lag_ms, own_wait_ms)
-    return max(min(estimate_ms, latency.value - _link_delay_ms(trials[0], statistic)), 0.0)
+    return max(min(estimate_ms, latency.value - link_delay_ms(trials[0], statistic)), 0.0)
 
 
 def _contention_share(row: TrialRow) -> float:
@@ -44,8 +44,8 @@ def _generator_wait_ms(row: TrialRow, latency_ms: float) -> float:
     return min(share * latency_ms, TURNS_PER_REQUEST * (row.generator_lag_ms or 0.0))
 
 
-def _link_delay_ms(row: TrialRow, statistic: str) -> float:
-    """No machine is faster than the simulated links."""
+def link_delay_ms(row: TrialRow, statistic: str) -> float:
+    """Return what the simulated links take on any machine; 0 if that is unknown."""
     if statistic not in {"mean", "p50"} or isinstance(wait := model_of(row), str):
         return 0.0
     return wait.mean_ms if statistic == "mean" else wait.percentiles_ms([50])[0]

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, Estimate, samples_for
-from orchestration.findings.distortion import possible_distortion_ms
+from orchestration.findings.distortion import link_delay_ms, possible_distortion_ms
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure, Origin
 from orchestration.findings.pooled import added, pooled
 from orchestration.findings.validity import (
@@ -89,9 +89,10 @@ def _with_bounds(
     if figure.is_valid and not below_ms and not above_ms:
         return figure
     least_ms, most_ms = _ends(estimate)
+    floor_ms = min(least_ms, link_delay_ms(trials[0], statistic))
     return replace(
         figure,
-        within=(max(least_ms - below_ms, 0.0), most_ms + above_ms),
+        within=(max(least_ms - below_ms, floor_ms), most_ms + above_ms),
         is_single_trial=not figure.is_valid and estimate.interval is None,
     )
 
@@ -157,7 +158,7 @@ def added_figure(
     least_ms, most_ms = difference.interval
     least_ms -= possible_distortion_ms(trials, statistic) + fmean(map(unmeasured_lag_ms, base))
     most_ms += possible_distortion_ms(base, statistic) + fmean(map(unmeasured_lag_ms, trials))
-    return replace(figure, within=(least_ms, most_ms))
+    return replace(figure, within=(max(least_ms, new.bounds.least - old.bounds.most), most_ms))
 
 
 def _is_due_to_store(

@@ -463,24 +463,23 @@ def _compare_metric(
 def _with_size(
     metric: MetricChange, name: str, base: MetricValues, new: MetricValues, tolerance: _Tolerance
 ) -> MetricChange:
-    """Add whether the increase of a latency is large, or could be if BASE had been idle.
+    """Add whether the increase of a latency is large, or could be had BASE not been busier.
 
     The noise of NEW excuses nothing, because a regression can consist of stalls.
     """
     old, now = cast("Figure", base.figure), cast("Figure", new.figure)
     tolerated_ms = tolerance.ms(name, old.value, is_marked=bool(old.mark or now.mark))
-
-    def is_large(from_ms: float) -> bool:
-        return now.value > max(tolerance.factor * from_ms, from_ms + tolerated_ms)
-
     is_steady = name in tolerance.steady
     highest_ms = max(old.ci95 or [old.value]) if old.is_valid else old.bounds.most
     usual_ms = old.value if is_steady else highest_ms
+    if is_steady:
+        usual_ms -= max(base.distortion_ms - new.distortion_ms, 0.0)
+    may_be_large = now.value > max(tolerance.factor * usual_ms, usual_ms + tolerated_ms)
     return replace(
         metric,
         tolerated_ms=tolerated_ms,
-        is_large=is_large(usual_ms),
-        is_uncompared=is_steady and base.is_slowed and is_large(usual_ms - base.distortion_ms),
+        is_large=may_be_large and now.value > old.value,
+        is_uncompared=may_be_large and base.is_slowed,
     )
 
 
