@@ -42,8 +42,10 @@ from orchestration.load.integration import file_settings, hooks
 from orchestration.load.integration.coordination import USAGE_EXIT_CODE
 from orchestration.load.integration.observer_hooks import ObserverHooks
 from orchestration.load.integration.options import SETTINGS
+from orchestration.load.integration.process import prepare_process
 from orchestration.load.integration.source_lines import describe
 from orchestration.load.integration.task_hooks import why_unschedulable
+from orchestration.load.measuring.observer import idle_lateness_ns
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -67,6 +69,9 @@ class Launch:
         self._config_files = file_settings.ConfigFiles()
 
     def run(self) -> None:
+        prepare_process()
+        # Measured before Locust starts. A sleep in its event `init` would let users start early.
+        idle_lateness_ns()
         sys.argv = ["locust", *self._options]
         # Locust has no event between reading its first options and importing the file.
         locust.main.merge_locustfiles_content = self._load

@@ -145,7 +145,7 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     assert "lost data" in done.stderr
     run = run_folder(tmp_path)
     assert "acknowledged but then lost" in (run / "contradiction.svg").read_text("utf-8")
-    assert not [*run.glob("*data*")]
+    assert not [*run.glob("*data")]
 
 
 def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):

@@ -21,7 +21,6 @@ from orchestration.load.contract.request_log import ORIGIN_VARIABLE, TASK_EXCEPT
 from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordinator
 from orchestration.load.integration.options import plan_from
-from orchestration.load.integration.process import prepare_process
 from orchestration.load.integration.request_logger import RequestLogger
 from orchestration.load.integration.source_lines import describe, location
 from orchestration.load.integration.task_hooks import EvenDispatcher, ScheduledUsers
@@ -29,7 +28,6 @@ from orchestration.load.measuring.observer import (
     Observer,
     before_request,
     error_code,
-    idle_lateness_ns,
     request_name,
     track_requests,
 )
@@ -85,8 +83,6 @@ class ObserverHooks:
         events.quitting.add_listener(self._close_log)
 
     def _on_init(self, environment: Environment, web_ui: WebUI | None, **_: object) -> None:
-        prepare_process()
-        idle_lateness_ns()  # measured now, while no user runs
         self._environment = environment
         self._coordinator = Coordinator(environment, self._end_run)
         if not self._coordinator.is_worker and plan_from(self._settings).schedules_tasks:

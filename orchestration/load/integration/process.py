@@ -11,7 +11,7 @@ _write_csv_forever = StatsCSVFileWriter.stats_writer
 
 
 def prepare_process() -> None:
-    """Call this from Locust's event ``init``, which every forked process fires."""
+    """Call this no later than in Locust's event ``init``. Forked processes inherit its effects."""
     reduce_wakeup_latency()
     StatsCSVFileWriter.stats_writer = _write_csv_until_quit  # type: ignore[method-assign]
 

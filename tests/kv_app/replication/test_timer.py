@@ -176,7 +176,6 @@ def test_make_timer_on_linux_is_the_exact_one():
 def test_make_timer_elsewhere_is_the_portable_one(platform, monkeypatch):
     """Other systems get the event loop's timer."""
     monkeypatch.setattr(timer_module, "sys", SimpleNamespace(platform=platform))
-    monkeypatch.setattr(timer_module, "_ask_for_short_ticks", lambda: None)  # it needs Windows
 
     async def check(timer, calls):
         del calls
