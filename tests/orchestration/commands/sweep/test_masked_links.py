@@ -92,7 +92,7 @@ def test_cost_that_is_lost_in_the_machines_part_is_not_reported(
         more_ms = differences_ms[row["block"]] if row["k"] == 3 else 0.0
         row["response_ms"]["mean"] = row["service_ms"]["mean"] = 9.0 + more_ms
     summary = summarise(make_run(rows))
-    assert summary.doubt or summary.configurations[1].shown_cost_ms.mark
+    assert "inconclusive" in summary.headline
     assert (summary.configurations[1].cost_ms is not None) == is_told
 
 
