@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from orchestration.config.cluster import ClusterRequest
-    from orchestration.config.requirements import Requirement
+    from orchestration.config.thresholds import Threshold
 
 _ADDRESS: Final = Parsed("URL", parse_probe_address)
 _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "password_file")
@@ -221,7 +221,7 @@ def _check(
     url: str | None,
     reader_url: str | None,
     trigger: str | None,
-    requirements: tuple[Requirement, ...],
+    requirements: tuple[Threshold, ...],
     **others: object,
 ) -> None:
     if trigger is not None and not trigger.strip():

@@ -12,8 +12,7 @@ from orchestration.config import limits
 from orchestration.config.custom_workload import CustomRequest
 from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.config.request import LOCUST_USERS
-from orchestration.config.requirements import Requirement, parse_requirements
-from orchestration.config.thresholds import Measured
+from orchestration.config.thresholds import Measured, Threshold, parse_requirements
 from orchestration.errors import UsageError
 
 READER_QUANTITIES: Final = ("stale", "visible")
@@ -67,7 +66,7 @@ def require(example: str) -> Option:
     )
 
 
-def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
+def _parse_requirements(text: str, name: str) -> tuple[Threshold, ...]:
     requirements = (*parse_requirements(text, name, _MEASURED),)
     for requirement in requirements:
         if requirement.comparison.startswith(">"):

@@ -11,15 +11,16 @@ from __future__ import annotations
 
 import operator
 import re
-from dataclasses import dataclass
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
 
 from orchestration.config import limits
 from orchestration.config.quantities import (
     PERCENTILE,
     SYNONYMS,
-    TIME,
     QuantityUnits,
     Unit,
     units_of,
@@ -63,51 +64,52 @@ _QUOTED_OR_JOINT = re.compile(rf"{_QUOTED.pattern}|(?P<joint>\s+and\s+|,(?!\s*\d
 class Measured(NamedTuple):
     """The quantities that an option accepts, and a valid value of that option.
 
-    Only trials have every percentile, and results for "of" and "at" to select from.
+    Only trials have every percentile, and requests for "of" to select from.
     """
 
     quantities: Collection[str]
     example: str
     is_of_trials: bool = False
+    selects_k: bool = False
 
 
-_OF_TRIALS: Final = Measured(("mean", "max", "errors", "rate"), EXAMPLE, is_of_trials=True)
+OF_TRIALS: Final = Measured(
+    ("mean", "max", "errors", "rate"), EXAMPLE, is_of_trials=True, selects_k=True
+)
 
 
-@dataclass(frozen=True, slots=True)
-class Threshold:
-    """One objective.
+class Threshold(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One limit: a threshold, an SLO or a requirement.
 
     Attributes:
-        quantity: one of `QUANTITIES`, or a percentile (p99, p99.9) of the response time.
+        quantity: a metric, such as ``p99`` or ``downtime``.
         comparison: ``<``, ``<=``, ``>`` or ``>=``.
-        value: the number that was written, in ``written_unit``.
-        written_unit: one of the quantity's units.
-        quorums: the write quorums that the threshold is for, ascending; None for all.
-        operation: the operation whose response time is meant; empty for the headline of reports.
-        request: the name of a custom workload's request, in place of an operation.
+        limit: in the quantity's base unit.
+        text: a requirement as the user wrote it, or any other limit in its normal spelling.
+        quorums: the values of ``at k=``, if it has any.
+        operation, request: the built-in operation or the request that follows ``of``, if any.
     """
 
     quantity: str
     comparison: str
-    value: float
-    written_unit: str
+    limit: float
+    text: str = ""
     quorums: tuple[int, ...] | None = None
     operation: str = ""
     request: str = ""
 
     @property
-    def text(self) -> str:
-        """The objective in its normal spelling, whatever the user wrote."""
-        number = f"{Decimal(repr(self.value)).normalize():f}{self.written_unit}"
-        at_clause = "" if self.quorums is None else f" at k={limits.format_quorums(self.quorums)}"
-        subject = quoted(self.request) if self.request else self.operation
-        of_clause = f" of {subject}" if subject else ""
-        return f"{self.quantity}{of_clause} {self.comparison} {number}{at_clause}"
+    def subject(self) -> str:
+        """Whose response time is meant; empty for the headline of reports."""
+        return self.request or self.operation
 
     @property
     def is_response_time(self) -> bool:
-        return self._kind is TIME
+        return _is_response_time(self.quantity)
+
+    @property
+    def is_of_trials(self) -> bool:
+        return self.is_response_time or self.quantity in OF_TRIALS.quantities
 
     @property
     def is_upper_bound(self) -> bool:
@@ -115,19 +117,15 @@ class Threshold:
 
     @property
     def unit(self) -> Unit:
-        return self._kind.unit
-
-    @property
-    def limit(self) -> float:
-        return self.value * self._kind.factors[self.written_unit]
+        return units_of(self.quantity).unit
 
     def is_met_by(self, measured: float) -> bool:
         """Return whether a measured value, in `unit`, meets the threshold."""
         return COMPARISONS[self.comparison](measured, self.limit)
 
-    @property
-    def _kind(self) -> QuantityUnits:
-        return units_of(self.quantity)
+
+def _is_response_time(quantity: str) -> bool:
+    return quantity in {"mean", "max"} or PERCENTILE.fullmatch(quantity) is not None
 
 
 def split_limits(text: str) -> Iterator[str]:
@@ -150,7 +148,13 @@ def parse_thresholds(texts: Sequence[str], name: str) -> tuple[Threshold, ...]:
     return tuple(dict.fromkeys(parse_threshold(part, name) for part in parts))
 
 
-def parse_threshold(text: str, name: str, measured: Measured = _OF_TRIALS) -> Threshold:
+def parse_requirements(text: str, name: str, measured: Measured) -> Iterator[Threshold]:
+    """Yield the limits in a value of ``--require``, whose spelling the run files keep."""
+    for part in split_limits(text):
+        yield replace(parse_threshold(part, name, measured), text=part)
+
+
+def parse_threshold(text: str, name: str, measured: Measured = OF_TRIALS) -> Threshold:
     """Parse one limit, such as ``p99 < 50ms at k=3``. Whitespace between tokens is optional.
 
     ``name`` is the option, or the place in a file, with which an error begins.
@@ -160,7 +164,7 @@ def parse_threshold(text: str, name: str, measured: Measured = _OF_TRIALS) -> Th
     kind = units_of(quantity)
     operation = request = ""
     if measured.is_of_trials and reader.has(_OF):
-        if kind is not TIME:
+        if not _is_response_time(quantity):
             raise reader.error(f"{quantity} always covers all requests, so it cannot have an 'of'")
         reader.take(_OF, "of")
         if reader.has(_QUOTE):
@@ -170,9 +174,15 @@ def parse_threshold(text: str, name: str, measured: Measured = _OF_TRIALS) -> Th
             expected = f"{series(OPERATIONS, 'or')}, or a request's name in quotes"
             operation = reader.take(_any_of(OPERATIONS), expected)
     comparison, value, unit = reader.take_bound(quantity, kind)
-    quorums = _take_quorums(reader) if measured.is_of_trials and not reader.has(_END) else None
+    quorums = _take_quorums(reader) if measured.selects_k and not reader.has(_END) else None
     reader.take_end()
-    return Threshold(quantity, comparison, value, unit, quorums, operation, request)
+    subject = quoted(request) if request else operation
+    of_clause = f" of {subject}" if subject else ""
+    number = f"{Decimal(repr(value)).normalize():f}{unit}"
+    at_clause = "" if quorums is None else f" at k={limits.format_quorums(quorums)}"
+    spelling = f"{quantity}{of_clause} {comparison} {number}{at_clause}"
+    limit = value * kind.factors[unit]
+    return Threshold(quantity, comparison, limit, spelling, quorums, operation, request)
 
 
 def quoted(request: str) -> str:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from orchestration.config.scenario import Scenario
 
 # Stands for all latencies: a mean needs the fewest samples, one per trial.
-ANY_LATENCY: Final = Threshold("mean", "<", math.inf, "s")
+ANY_LATENCY: Final = Threshold("mean", "<", math.inf)
 
 
 def foreseen(scenario: Scenario) -> list[str]:
@@ -99,17 +99,17 @@ def _too_slow(scenario: Scenario) -> Iterator[str]:
         if late:
             yield (
                 f"At k={format_quorums(late)}, {consequence}, because the link delays alone exceed "
-                f"{exact(limit.value)} {limit.written_unit}. Use a smaller --delay{remedy}."
+                f"{exact(limit.limit)} ms. Use a smaller --delay{remedy}."
             )
 
 
 def _limits(scenario: Scenario) -> Iterator[tuple[str, Threshold, str]]:
     """Yield (consequence of a longer response time, the limit, a further remedy)."""
-    yield "writes will time out", Threshold("p99", "<=", STORE_TIMEOUT_S, "s"), ""
+    yield "writes will time out", Threshold("p99", "<=", 1_000 * STORE_TIMEOUT_S), ""
     if scenario.users and scenario.warmup_s and scenario.duration_s:
         trial_s = scenario.warmup_s + scenario.duration_s
         consequence = "trials will end before clients receive their first response"
-        yield consequence, Threshold("mean", "<", trial_s, "s"), " or a longer --duration"
+        yield consequence, Threshold("mean", "<", 1_000 * trial_s), " or a longer --duration"
     for limit in parse_thresholds(scenario.thresholds, "--threshold"):
         if limit.is_response_time and limit.is_upper_bound and limit.operation in {"", "write"}:
             yield f"the threshold {limit.text} is unlikely to be met", limit, " or a higher limit"

@@ -162,7 +162,7 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
     obstacle, details = str(configuration.status), configuration.reason
     if threshold.is_response_time:
         name = threshold.quantity
-        operation = threshold.request or threshold.operation or configuration.operation
+        operation = threshold.subject or configuration.operation
         if operation != configuration.operation:
             trials = [with_headline(row, operation) for row in trials]
         figure = latency_figure(trials, name)

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from orchestration.commands.advise.evidence import LATENCIES, Ending
+from orchestration.commands.advise.evidence import Ending
 from orchestration.commands.advise.facts import facts_of
 from orchestration.commands.advise.load import overload_in_words
 from orchestration.commands.advise.policy import policy_of, setting_name
@@ -17,9 +17,9 @@ from orchestration.engines.interface.unknown import (
 )
 from orchestration.errors import ExitCode
 from orchestration.report.document import Tone
-from orchestration.report.markup import code
+from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import exact, series, shortened
+from orchestration.text import exact, series
 
 
 class Status(Enum):
@@ -33,6 +33,7 @@ class Status(Enum):
     NOT_RECOVERED = "application not recovered", "bad"
     REHEARSAL_FAILED = "a rehearsal failed", "bad"
     REQUESTS_FAILED = "requests failed", "bad"
+    LIMIT_BREACHED = "a run breached a limit", "bad"
     QUORUM_UNKNOWN = "k unknown", "doubtful"
     COST_UNKNOWN = "cost inconclusive", "doubtful"
     UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
@@ -113,6 +114,7 @@ def _doubts(option: Option, advice: Advice) -> set[Status]:
         Status.NOT_RECOVERED: not facts.is_recovered,
         Status.REHEARSAL_FAILED: bool(facts.failed_rehearsals),
         Status.REQUESTS_FAILED: facts.has_new_failures,
+        Status.LIMIT_BREACHED: bool(facts.breached),
         Status.QUORUM_UNKNOWN: isinstance(option.quorum, HiddenQuorum),
         Status.COST_UNKNOWN: not facts.is_cost_known,
         Status.UNPROTECTED_AFTERWARD: facts.is_lowered_by_failover,
@@ -165,9 +167,6 @@ def _recommendation(option: Option, advice: Advice) -> str:
     text = f"{title} (k={option.k}){where}."
     if advice.conditions.requirements or advice.rate_needed:
         text += f" It {_needs(advice)}."
-    limits_latency = any(each.quantity in LATENCIES for each in advice.conditions.requirements)
-    if limits_latency and (request := advice.requests.get(option.engine)):
-        text += f" The latency is that of {code(shortened(request))}, which slows most."
     if facts_of(option, advice).has_lost_after_failover:
         text += " In a drill, it ended at a failover, and the next failover lost data."
     if Status.NOT_RESUMED in _doubts(option, advice):
@@ -178,6 +177,8 @@ def _recommendation(option: Option, advice: Advice) -> str:
 def _bad_news(option: Option, advice: Advice) -> str:
     facts = facts_of(option, advice)
     failure = f" In the sweep at this k, {facts.failure}." if facts.failure else ""
+    if facts.breached:
+        failure += f" A run at this k did not meet {series(map(code, facts.breached))}."
     # A rehearsal at any k counts, because an application usually fails in the same way at each.
     news = {"failed": facts.failed_rehearsals, "was inconclusive": facts.inconclusive_rehearsals}
     return failure + "".join(
@@ -200,7 +201,7 @@ def _why_none(advice: Advice) -> str:
 
 def _needs(advice: Advice) -> str:
     """Return the requirements as a predicate: "meets p99<80ms and sustains 300 writes/s"."""
-    requirements = " and ".join(requirement.text for requirement in advice.conditions.requirements)
+    requirements = " and ".join(literal(each.text) for each in advice.conditions.requirements)
     text = f"meets {requirements}" if requirements else "prevents data loss in a failover"
     rate = advice.rate_needed
     return text if rate is None else f"{text} and sustains {exact(rate)} {advice.rate_unit}"

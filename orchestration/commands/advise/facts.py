@@ -4,14 +4,15 @@ For example, "a failover lowered k" has no interval. Decisions read these facts 
 observations, and never the results of a run.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from orchestration.commands.advise.cost import is_cost_known, latencies_of
 from orchestration.commands.advise.policy import option_with_same_cost
 from orchestration.commands.advise.selection import Subject
-from orchestration.commands.advise.summary import Advice, Load, Option
+from orchestration.commands.advise.summary import Advice, Load, Option, Tested
 from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.config.thresholds import Threshold
 from orchestration.findings.figure import Figure
 from orchestration.findings.waiting import Doubt, doubt_about_wait
 from orchestration.report.incidents import failure_in_words, often_failing
@@ -48,7 +49,7 @@ class Facts(NamedTuple):
         is_measured: whether a sweep, an estimate or a drill has this k.
         latencies: the sweep's figures of the request that the memo shows.
         load: that of those figures, if the sweep ran the user's own workload.
-        loaded_latencies: a search's figures if the user's rate is above that load; otherwise None.
+        is_above_load: whether the user's rate is above that at which their workload was swept.
         failure: a clause on the requests that failed in the sweep at this k, or "".
         has_new_failures: whether some request failed often there, but not at the smallest k.
         has_too_few_faults: whether most faults of chaos came when no write could be lost.
@@ -64,7 +65,9 @@ class Facts(NamedTuple):
     is_cost_known: bool
     latencies: Mapping[str, Figure]
     load: Load | None
-    loaded_latencies: Mapping[str, Figure] | None
+    tested: Sequence[Tested]
+    is_above_load: bool
+    breached: list[str]
     failure: str
     has_new_failures: bool
     blocks_commits: bool
@@ -78,6 +81,9 @@ class Facts(NamedTuple):
     is_recovered_at_k: bool
     failed_rehearsals: set[int]
     inconclusive_rehearsals: set[int]
+
+    def tested_for(self, requirement: Threshold) -> list[Tested]:
+        return [each for each in self.tested if each.text == requirement.text]
 
 
 def coverage_of(subject: Subject) -> Coverage:
@@ -104,10 +110,12 @@ def facts_of(option: Option, advice: Advice) -> Facts:
     is_above_load = load is not None and (advice.conditions.writes_per_s or 0.0) > load.rate
     return Facts(
         load=load,
-        loaded_latencies=same_cost.loaded_ms if same_cost and is_above_load else None,
+        tested=same_cost.tested if same_cost else (),
+        is_above_load=is_above_load,
         is_measured=bool(option.latency or option.estimated or option.drills),
         is_cost_known=is_cost_known(option, advice),
         latencies=latencies_of(swept, advice.requests.get(option.engine, "")),
+        breached=sorted({*option.breached, *(same_cost.breached if same_cost else ())}),
         failure=failure_in_words(swept, noun) if swept else "",
         has_new_failures=bool(
             swept and baseline and often_failing(swept) - often_failing(baseline)

@@ -80,8 +80,10 @@ def is_paced(configuration: Configuration) -> bool:
     return waiting < WAITING_SHARE * (configuration.users or 0)
 
 
-def latencies_at(rate_per_s: float, search: SearchRun, k: int, request: str) -> dict[str, Figure]:
-    """Return a search's latencies at this rate or above, which bound those at the rate itself.
+def latency_at(
+    rate_per_s: float, search: SearchRun, k: int, request: str, statistic: str
+) -> Figure | None:
+    """Return a search's latency at this rate or above, which bounds that at the rate itself.
 
     The trials nearest to the rate are merged until the interval is lowest.
     """
@@ -89,12 +91,14 @@ def latencies_at(rate_per_s: float, search: SearchRun, k: int, request: str) -> 
     rows.sort(key=lambda row: row.rate or 0.0)
     if request:
         rows = [with_headline(row, request) for row in rows]
-    latencies = {}
-    for statistic in LATENCIES:
-        merged = (latency_figure(rows[:end], statistic) for end in range(2, len(rows) + 1))
-        if figures := [figure for figure in merged if figure and figure.has_interval]:
-            latencies[statistic] = min(figures, key=lambda figure: figure.bounds.most)
-    return latencies
+    merged = (latency_figure(rows[:end], statistic) for end in range(2, len(rows) + 1))
+    figures = [figure for figure in merged if figure and figure.has_interval]
+    return min(figures, key=lambda figure: figure.bounds.most, default=None)
+
+
+def latencies_at(rate_per_s: float, search: SearchRun, k: int, request: str) -> dict[str, Figure]:
+    figures = {name: latency_at(rate_per_s, search, k, request, name) for name in LATENCIES}
+    return {name: figure for name, figure in figures.items() if figure}
 
 
 # --- in words -------------------------------------------------------------------------------------

@@ -9,7 +9,7 @@ from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise import drills, hidden, load, rehearsals
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
-from orchestration.commands.advise.evidence import DOWNTIME, Ending, of_quantity
+from orchestration.commands.advise.evidence import DOWNTIME, RATE, Ending, of_quantity
 from orchestration.commands.advise.facts import TIGHT_LOSS_BOUND, facts_of
 from orchestration.commands.advise.policy import (
     is_measured_differently,
@@ -17,7 +17,12 @@ from orchestration.commands.advise.policy import (
     option_with_same_cost,
     policy_of,
 )
-from orchestration.commands.advise.reasons import evidence_in_words, how_to_bound, latency_in_words
+from orchestration.commands.advise.reasons import (
+    evidence_in_words,
+    figure_in_words,
+    how_to_bound,
+    latency_in_words,
+)
 from orchestration.commands.advise.requirements import tested_evidence
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.chaos.results import failovers_with_loss
@@ -91,11 +96,18 @@ def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
 def _limits(option: Option, advice: Advice) -> Iterator[str]:
     if option.answer != MET:
         return  # the warnings have the figures, with the reasons
+    facts = facts_of(option, advice)
     for requirement in advice.conditions.requirements:
-        facts = facts_of(option, advice)
-        if latency := (facts.loaded_latencies or facts.latencies).get(requirement.quantity):
-            where = ", in the search at your rate or above" if facts.loaded_latencies else ""
-            yield f"{code(requirement.text)}: {latency_in_words(latency, option, advice)}{where}."
+        figures = {
+            tested.request: figure
+            for tested in facts.tested_for(requirement)
+            if (figure := tested.loaded or tested.figure) and requirement.quantity != RATE
+        }
+        if figures:
+            request = min(figures, key=lambda name: abs(figures[name].value - requirement.limit))
+            closest = figure_in_words(figures[request], requirement.unit, request)
+            where = ", in the search at your rate or above" if facts.is_above_load else ""
+            yield f"{code(requirement.text)}: {closest}{where}."
         elif evidence := tested_evidence(requirement.quantity, option, advice):
             yield f"{code(requirement.text)}: {evidence_in_words(requirement.quantity, evidence)}."
 

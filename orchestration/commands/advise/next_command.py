@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, cast
 
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
-from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.analysis.stats import samples_for
 from orchestration.commands.advise.cost import latencies_of
 from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.selection import Subject
@@ -25,6 +25,7 @@ from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
 from orchestration.findings.configurations import HANDFUL, Configuration, configurations_of
+from orchestration.findings.figure import Figure
 from orchestration.findings.wording import engine_of, piloted_options, rate_noun, request_noun
 from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code, literal
@@ -75,7 +76,9 @@ class NextRuns(NamedTuple):
         untested = sorted({k} | ({*self.quorums} - {*tested} - self.ruled_out))
         return f"failovers were not tested; {self._run('chaos', untested, self._same_faults())}"
 
-    def for_latency(self, latency: Configuration | None, statistic: str = "mean") -> str:
+    def for_latency(
+        self, latency: Configuration | None, statistic: str = "mean", figure: Figure | None = None
+    ) -> str:
         run = self.sweep
         if run is None:
             return self._for_first_sweep()
@@ -84,7 +87,7 @@ class NextRuns(NamedTuple):
         if latency.status == "invalid" or self.request in often_failing(latency):
             why = literal(latency.reason) or failure_in_words(latency, request_noun(run.manifest))
             return f"not measured, because {why}"
-        figure = latencies_of(latency, self.request).get(statistic)
+        figure = figure or latencies_of(latency, self.request).get(statistic)
         result = latency.operations.get(self.request)
         mean = latency.shown_ms.get("mean")
         if figure or not (mean and mean.is_bounded):
@@ -93,7 +96,7 @@ class NextRuns(NamedTuple):
             )
             return f"the sweep is inconclusive; {suggestion.as_clause()}"
         samples = result.ok if result else latency.headline_ok
-        factor = SAMPLES_MARGIN * max(SAMPLES_NEEDED[statistic], HANDFUL) / max(samples, 1)
+        factor = SAMPLES_MARGIN * max(samples_for(statistic), HANDFUL) / max(samples, 1)
         longer = {"--duration": math.ceil(factor * latency.measured_s / latency.trials)}
         if latency.trials == 1:  # a requirement needs an interval too
             longer["--trials"] = TRIAL_COUNTS[0]

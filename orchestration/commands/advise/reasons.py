@@ -14,7 +14,6 @@ from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
     DOWNTIMES,
     FURTHER_LOSSES,
-    LATENCIES,
     LOSS_EVENTS,
     LOST,
     RATE,
@@ -26,13 +25,14 @@ from orchestration.commands.advise.evidence import (
 from orchestration.commands.advise.load import load_in_words
 from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.policy import k_with_same_cost, option_with_same_cost
-from orchestration.commands.advise.summary import Advice, Load, Option, Sustained
+from orchestration.commands.advise.summary import Advice, Load, Option, Sustained, Tested
 from orchestration.commands.chaos.results import QuorumOutcome, fault_name
 from orchestration.commands.chaos.risk import failovers_needed, kills_needed, with_margin
 from orchestration.commands.drill import sentences
 from orchestration.commands.saturate.results import rate_in_words
 from orchestration.config.limits import MOST_KILLS_PER_K
-from orchestration.config.requirements import Requirement
+from orchestration.config.quantities import Unit
+from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
@@ -77,8 +77,12 @@ def evidence_in_words(quantity: str, evidence: Evidence) -> str:
 
 def latency_in_words(latency: Figure, option: Option, advice: Advice) -> str:
     """Return "12.5 ±0.4 ms for `POST /orders`"."""
-    text = f"{latency.text(latency_decimals([latency.value]), margin=True)} ms"
-    request = advice.requests.get(option.engine)
+    return figure_in_words(latency, "ms", advice.requests.get(option.engine, ""))
+
+
+def figure_in_words(figure: Figure, unit: Unit, request: str) -> str:
+    text = figure.text(latency_decimals([figure.value]), margin=True)
+    text += " ms" if unit == "ms" else unit
     return f"{text} for {code(shortened(request))}" if request else text
 
 
@@ -112,15 +116,25 @@ class Reasons:
         unmeasured = replace(self._option, k=k, latency=None, sustained=None)
         return option_with_same_cost(self._option, self._advice) or unmeasured
 
-    def describe_latency(self, latency: Figure, *, is_decided: bool) -> str:
-        text = f"the result is {latency_in_words(latency, self._option, self._advice)}"
-        if latency.is_growing:
+    def describe_figure(self, requirement: Threshold, tested: Tested, *, is_decided: bool) -> str:
+        figure = cast("Figure", tested.figure)
+        text = f"the result is {figure_in_words(figure, requirement.unit, tested.request)}"
+        if figure.is_growing:
             text = "the cluster could not sustain the load of the sweep"
-        elif latency.is_bounded and not latency.has_interval:
-            text = "a single trial has no confidence interval"
-        if not is_decided and (measured := self._measured.latency):
-            text += f"; {self._next_runs.for_narrower_interval(measured)}"
-        return text
+        return text if is_decided else f"{text}; {self._how_to_narrow()}"
+
+    def single_trial(self) -> str:
+        return f"a single trial has no confidence interval; {self._how_to_narrow()}"
+
+    def _how_to_narrow(self) -> str:
+        swept = self._measured.latency
+        return self._next_runs.for_narrower_interval(swept) if swept else self.not_swept()
+
+    def how_to_sweep(self, requirement: Threshold, tested: Tested) -> str:
+        next_runs = self._next_runs._replace(request=tested.request)
+        return literal(tested.reason) or next_runs.for_latency(
+            self._measured.latency, requirement.quantity, tested.figure
+        )
 
     def describe_overload(self) -> str:
         swept = self._measured.latency
@@ -153,10 +167,8 @@ class Reasons:
         noun = "guarantee" if evidence.source is Source.GUARANTEE else "result"
         return f"the {noun} is {evidence_in_words(quantity, evidence)}"
 
-    def how_to_measure(self, requirement: Requirement) -> str:
+    def how_to_measure(self, requirement: Threshold) -> str:
         quantity, measured, next_runs = requirement.quantity, self._measured, self._next_runs
-        if quantity in LATENCIES:
-            return next_runs.for_latency(measured.latency, quantity)
         if quantity == RATE:
             sustained = measured.sustained
             why = f"inconclusive, because {sustained.why}" if sustained else "not measured"
@@ -169,7 +181,7 @@ class Reasons:
             return "not measured on your cluster; run `quorumeter drill` with this k"
         return self.not_tested()
 
-    def how_to_decide(self, requirement: Requirement, evidence: Evidence) -> Iterator[str]:
+    def how_to_decide(self, requirement: Threshold, evidence: Evidence) -> Iterator[str]:
         """Yield why the limit lies within the interval, or which run would narrow it."""
         option, measured, next_runs = self._option, self._measured, self._next_runs
         quantity = requirement.quantity

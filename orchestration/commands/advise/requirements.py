@@ -16,7 +16,6 @@ from orchestration.commands.advise.evidence import (
     DOWNTIME,
     DOWNTIMES,
     FURTHER_LOSSES,
-    LATENCIES,
     LOSS_EVENTS,
     LOST,
     OUTAGE,
@@ -41,10 +40,10 @@ from orchestration.commands.advise.summary import (
     Advice,
     Answer,
     Option,
+    Tested,
     rate_unit_of,
 )
-from orchestration.config.requirements import Requirement, parse_requirements
-from orchestration.config.thresholds import Measured
+from orchestration.config.thresholds import OF_TRIALS, Measured, Threshold, parse_requirements
 from orchestration.findings.wording import CHECK_WAIT, WAIT_DOUBTS
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
@@ -52,7 +51,9 @@ from orchestration.text import exact
 
 EXAMPLE: Final = f"p99<80ms and {LOSS_EVENTS}<0.1"
 MEASURED: Final = Measured(
-    (*LATENCIES, RATE, *DOWNTIMES, LOST, LOSS_EVENTS, FURTHER_LOSSES), EXAMPLE
+    (*OF_TRIALS.quantities, *DOWNTIMES, LOST, LOSS_EVENTS, FURTHER_LOSSES),
+    EXAMPLE,
+    is_of_trials=True,
 )
 # A chaos run has 10 failovers by default, and counts as unfinished with fewer than this, of all
 # types together. So few only test the guarantee; they give no useful bound on the risk of loss.
@@ -75,7 +76,7 @@ class _Check(NamedTuple):
     lacks_failovers: bool = False
 
 
-def parse(text: str, name: str) -> tuple[Requirement, ...]:
+def parse(text: str, name: str) -> tuple[Threshold, ...]:
     return tuple(parse_requirements(text, name, MEASURED))
 
 
@@ -133,7 +134,7 @@ class _Checker:
         if not (rate := self._advice.rate_needed):
             return None
         unit = rate_unit_of(self._advice.workloads.get(self._option.engine))
-        return self.check(Requirement(RATE, ">=", rate, f"your {exact(rate)} {unit}"))
+        return self.check(Threshold(RATE, ">=", rate, f"your {exact(rate)} {unit}"))
 
     def implied_checks(self) -> Iterator[_Check]:
         option = self._option
@@ -207,12 +208,16 @@ class _Checker:
             return self._too_few_failovers(self._reasons.too_few_failovers(missing))
         return _Check(MET)
 
-    def check(self, requirement: Requirement) -> _Check:
-        compare = self._compare_latency if requirement.quantity in LATENCIES else self._compare
-        answer, why, _ = self._compare_load(requirement) or compare(requirement)
-        return _Check(answer, f"{requirement.text}: {why}")
+    def check(self, requirement: Threshold) -> _Check:
+        if requirement.is_of_trials and requirement.quantity != RATE:
+            figures = self._facts.tested_for(requirement) or [Tested(requirement.text)]
+            checks = [self._compare_figure(requirement, tested) for tested in figures]
+            check = min(checks, key=lambda check: (MISSED, UNKNOWN, MET).index(check.answer))
+        else:
+            check = self._compare_load(requirement) or self._compare(requirement)
+        return _Check(check.answer, f"{literal(requirement.text)}: {check.why}")
 
-    def _compare_load(self, requirement: Requirement) -> _Check | None:
+    def _compare_load(self, requirement: Threshold) -> _Check | None:
         """Test a rate against the sweep. A search knows more, unless the sweep was overloaded."""
         load = self._facts.load
         if requirement.quantity != RATE or load is None or not requirement.is_met_by(math.inf):
@@ -222,36 +227,41 @@ class _Checker:
         if tested_evidence(RATE, self._option, self._advice):
             return None
         if load.sustains(requirement.limit) and requirement.is_met_by(load.rate):
+            for tested in self._facts.tested_for(requirement):  # failed requests lower the rate
+                if (swept := self._compare_swept(requirement, tested)).answer == MISSED:
+                    return swept
             return _Check(MET)
         return _Check(UNKNOWN, self._reasons.how_to_test_rate(requirement.limit))
 
-    def _compare_latency(self, requirement: Requirement) -> _Check:
-        """A latency holds only up to the load at which it was measured."""
-        check = self._compare_swept_latency(requirement)
+    def _compare_figure(self, requirement: Threshold, tested: Tested) -> _Check:
+        """A figure holds only up to the load at which it was measured."""
+        check = self._compare_swept(requirement, tested)
         rate, load = self._advice.conditions.writes_per_s, self._facts.load
-        if load is None:
+        if load is None or tested.reason:
             return check
         rate = rate or load.rate
         # The latency of an overload says nothing about a lower rate, or about another machine.
         if load.has_fallen_behind and not load.fails(rate) and check.answer != MET:
             return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))
-        if (loaded := self._facts.loaded_latencies) is None or check.answer == MISSED:
+        if not self._facts.is_above_load or check.answer == MISSED:
             return check
-        latency = loaded.get(requirement.quantity)
-        if latency and latency.check(requirement.is_met_by) == "passed":
+        if tested.loaded and tested.loaded.check(requirement.is_met_by) == "passed":
             return _Check(MET)
         return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))
 
-    def _compare_swept_latency(self, requirement: Requirement) -> _Check:
-        latency = self._facts.latencies.get(requirement.quantity)
-        status = latency.check(requirement.is_met_by) if latency else "unknown"
-        if latency is None or status == "unknown":
-            return _Check(UNKNOWN, self._reasons.how_to_measure(requirement))
+    def _compare_swept(self, requirement: Threshold, tested: Tested) -> _Check:
+        figure = tested.figure
+        status = figure.check(requirement.is_met_by) if figure else "unknown"
+        if figure is None or status == "unknown":
+            return _Check(UNKNOWN, self._reasons.how_to_sweep(requirement, tested))
         # A threshold accepts a single trial as a quick check, but a memo must not rest on one.
-        answer = UNKNOWN if latency.is_bounded and not latency.has_interval else _ANSWERS[status]
-        return _Check(answer, self._reasons.describe_latency(latency, is_decided=answer != UNKNOWN))
+        if requirement.is_response_time and figure.is_bounded and not figure.has_interval:
+            return _Check(UNKNOWN, self._reasons.single_trial())
+        answer = _ANSWERS[status]
+        why = self._reasons.describe_figure(requirement, tested, is_decided=answer != UNKNOWN)
+        return _Check(answer, why)
 
-    def _compare(self, requirement: Requirement) -> _Check:
+    def _compare(self, requirement: Threshold) -> _Check:
         quantity = requirement.quantity
         if quantity in {LOSS_EVENTS, FURTHER_LOSSES} and self._has_lost_in_drill:
             return _Check(MISSED, LOST_IN_DRILL)
@@ -275,7 +285,7 @@ class _Checker:
             clauses += self._reasons.how_to_decide(requirement, evidence)
         return _Check(answer, "; ".join(filter(None, clauses)))
 
-    def _longer_delay(self, requirement: Requirement) -> Observation | None:
+    def _longer_delay(self, requirement: Threshold) -> Observation | None:
         """Return a delay with which some clients miss a limit on the downtime."""
         if requirement.quantity in {DOWNTIME, OUTAGE}:
             for delay in of_quantity(self._option.observations, *DELAYS):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
-from orchestration.commands.advise import existing, observing, rehearsals
+from orchestration.commands.advise import existing, limits, observing, rehearsals
 from orchestration.commands.advise.cost import main_cost, slowest_request
 from orchestration.commands.advise.evidence import LOSS_EVENTS, evidence_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
@@ -110,6 +110,7 @@ class _Advisor:
         self._per_task = requests_per_task(*_benchmarks(subject))
         self._waits = _estimated_waits(subject, self._ack)
         self._rates = _max_throughputs(subject, self._ack)
+        self._breaches = [*limits.breaches(subject)]
         self._chaos = {
             outcome.k: (run.run, outcome) for run in subject.chaos for outcome in run.outcomes
         }
@@ -197,7 +198,7 @@ class _Advisor:
             for run in _benchmarks(subject)
             if run.has_mismatch
         )
-        advice.warnings.extend(self._incidents())
+        advice.warnings.extend([*map(str, self._breaches), *self._incidents()])
         others += [drill.manifest for drill in subject.drills]
         commands = [(run.manifest.run, _command_of(run)) for run in _benchmarks(subject)]
         commands += [(run.run, run.command) for run in others]
@@ -311,12 +312,16 @@ class _Advisor:
                 for observation in observing.of_rehearsal(rehearsal)
                 if observation.k == k
             ]
-        load, loaded_ms = None, {}
-        if subject.sweep and latency and is_users_own(subject.sweep):
-            load = load_of(latency, self._per_task)
-            if sustained and subject.search and (conditions.writes_per_s or 0.0) > load.rate:
-                rate = conditions.writes_per_s or 0.0
-                loaded_ms = latencies_at(rate, subject.search, k, self._request)
+        load, loaded_ms, search, tested = None, {}, None, []
+        if subject.sweep and latency:
+            rate = conditions.writes_per_s or 0.0
+            load = load_of(latency, self._per_task) if is_users_own(subject.sweep) else None
+            if load and sustained and subject.search and rate > load.rate:
+                search = subject.search
+                loaded_ms = latencies_at(rate, search, k, self._request)
+            tested = [
+                *limits.tested_figures(conditions, subject.sweep, latency, self._request, search)
+            ]
         added_ms = wait.wait_ms["p50"] if wait else _added_ms(latency)
         events = evidence_of(observations, LOSS_EVENTS)
         return Option(
@@ -337,6 +342,8 @@ class _Advisor:
             load=load,
             loaded_ms=loaded_ms,
             hidden=hidden,
+            tested=tested,
+            breached=sorted({each.text for each in self._breaches if hidden or k in each.quorums}),
         )
 
 

@@ -19,7 +19,7 @@ from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.rehearsal.summary import Reads
 from orchestration.commands.saturate.results import SearchOutcome
 from orchestration.config.rehearsal import Fault
-from orchestration.config.requirements import Requirement
+from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.unknown import (
@@ -43,7 +43,7 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
 
     failures_per_year: float
     writes_per_s: float | None
-    requirements: tuple[Requirement, ...]
+    requirements: tuple[Threshold, ...]
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,6 +86,25 @@ class Load(msgspec.Struct, frozen=True):
 
     def fails(self, rate: float) -> bool:
         return self.kept_up == "no" and rate >= self.rate
+
+
+class Tested(msgspec.Struct, frozen=True):
+    """A figure of the sweep that a requirement applies to.
+
+    Attributes:
+        text: the requirement.
+        request: whose latency it is; empty for that of the sweep's headline.
+        figure: None if it was not measured.
+        loaded: if the user's rate is above that of the sweep, the same latency in a search at that
+            rate or above.
+        reason: set if the sweep has no such request.
+    """
+
+    text: str
+    request: str = ""
+    figure: Figure | None = None
+    loaded: Figure | None = None
+    reason: str = ""
 
 
 class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -220,6 +239,8 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         sustains: the answer to whether k sustains the user's rate; None if that is not tested.
         hidden: None unless the cluster hides its write quorum. The option is then the cluster as it
             is, and its k of 0 counts only the visible followers.
+        tested: the sweep's figures for the requirements.
+        breached: the limits that were given to the runs themselves, and not met at this k.
     """
 
     engine: str
@@ -244,6 +265,8 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     loaded_ms: dict[str, Figure] = {}
     sustains: Answer | None = None
     hidden: HiddenQuorum | None = None
+    tested: list[Tested] = []
+    breached: list[str] = []
 
     @property
     def quorum(self) -> SeenQuorum:

@@ -15,8 +15,7 @@ from typing import Annotated, Final, Literal, TypeVar
 import msgspec
 
 from orchestration.config.custom_workload import CustomWorkload
-from orchestration.config.requirements import Requirement
-from orchestration.config.thresholds import COMPARISONS
+from orchestration.config.thresholds import COMPARISONS, Threshold
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.probe import TABLE_PREFIX, Replication, Symptom
 from orchestration.engines.interface.revealed import Revealed
@@ -67,7 +66,7 @@ class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
     trigger: str = ""
     times: int = 0
     reader_url: str = ""
-    requirements: tuple[Requirement, ...] = ()
+    requirements: tuple[Threshold, ...] = ()
     workload: CustomWorkload | None = None
     users: int = 0
     spawn_rate: float | None = None

@@ -19,7 +19,7 @@ from orchestration.commands.drill.summary import (
     RequirementResult,
 )
 from orchestration.commands.drill.timing import DRAIN_NS
-from orchestration.config.requirements import Requirement
+from orchestration.config.thresholds import Threshold
 from orchestration.errors import ExitCode
 from orchestration.text import series
 
@@ -102,7 +102,7 @@ def _measure(quantity: str, summary: DrillSummary) -> _Measurement | None:
     return _reads(quantity, summary.reader)
 
 
-def _test(requirement: Requirement, summary: DrillSummary) -> RequirementResult:
+def _test(requirement: Threshold, summary: DrillSummary) -> RequirementResult:
     measured = _measure(requirement.quantity, summary)
     if measured is None:
         return RequirementResult(text=requirement.text, quantity=requirement.quantity)

@@ -12,7 +12,7 @@ import msgspec
 from orchestration.commands.drill.records import DrillManifest
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.rehearsal import Fault
-from orchestration.config.requirements import Requirement
+from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_json
@@ -43,7 +43,7 @@ class RehearsalPlan(msgspec.Struct, frozen=True, kw_only=True):
     rate_per_s: float
     settle_s: float
     timeout_s: float
-    requirements: tuple[Requirement, ...] = ()
+    requirements: tuple[Threshold, ...] = ()
     fault_s: float = 5.0
 
 

@@ -27,7 +27,7 @@ from orchestration.commands.rehearsal.summary import (
     RehearsalSummary,
 )
 from orchestration.config.rehearsal import CRASHES, FAILOVERS, WRITE_QUANTITIES, Fault
-from orchestration.config.requirements import Requirement
+from orchestration.config.thresholds import Threshold
 from orchestration.load.contract.request_log import Line, Response, Waiting
 from orchestration.text import count
 
@@ -216,7 +216,7 @@ def _outcome(result: FaultResult) -> Outcome:
 
 
 def _tests(
-    result: FaultResult, drill: DrillSummary, requirements: Iterable[Requirement]
+    result: FaultResult, drill: DrillSummary, requirements: Iterable[Threshold]
 ) -> Iterator[RequirementResult]:
     for test in drill.requirements:
         is_about_responses = test.quantity in {"app_downtime", "app_errors"}
@@ -229,7 +229,7 @@ def _tests(
             yield _test_writes(result, requirement)
 
 
-def _test_writes(result: FaultResult, requirement: Requirement) -> RequirementResult:
+def _test_writes(result: FaultResult, requirement: Threshold) -> RequirementResult:
     test = RequirementResult(text=requirement.text, quantity=requirement.quantity)
     counts = result.write_counts(requirement.quantity)
     if (value := _total(counts)) is None:

@@ -35,18 +35,18 @@ def outcome(text, *rows):
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("p99 < 50ms at k=3", Threshold("p99", "<", 50.0, "ms", (3,))),
-        ("errors<1%", Threshold("errors", "<", 1.0, "%")),
-        (" rate  >95/s at  k=0-2", Threshold("rate", ">", 95.0, "/s", (0, 1, 2))),
-        ("mean <= .5 s at k = 5 , 0 - 2", Threshold("mean", "<=", 0.5, "s", (0, 1, 2, 5))),
-        ("max >= 250us", Threshold("max", ">=", 250.0, "us")),
-        ("p99.90 of read<20ms at k=3", Threshold("p99.9", "<", 20.0, "ms", (3,), "read")),
-        ("mean of scan < 1s", Threshold("mean", "<", 1.0, "s", None, "scan")),
+        ("p99 < 50ms at k=3", Threshold("p99", "<", 50.0, quorums=(3,))),
+        ("errors<1%", Threshold("errors", "<", 1.0)),
+        (" rate  >95/s at  k=0-2", Threshold("rate", ">", 95.0, quorums=(0, 1, 2))),
+        ("mean <= .5 s at k = 5 , 0 - 2", Threshold("mean", "<=", 500.0, quorums=(0, 1, 2, 5))),
+        ("max >= 250us", Threshold("max", ">=", 0.25)),
+        ("p99.90 of read<20ms at k=3", Threshold("p99.9", "<", 20.0, "", (3,), "read")),
+        ("mean of scan < 1s", Threshold("mean", "<", 1_000.0, operation="scan")),
     ],
 )
 def test_objectives_are_parsed(text, expected):
     """Quantity, comparison, number, unit and quorums are parsed with any spacing."""
-    assert parse_threshold(text, NAME) == expected
+    assert replace(parse_threshold(text, NAME), text="") == expected
 
 
 kinds = st.one_of(
@@ -59,15 +59,17 @@ kinds = st.one_of(
     st.tuples(st.just("errors"), st.just("%"), st.floats(0, 100), st.just("")),
     st.tuples(st.just("rate"), st.just("/s"), st.floats(0, 100_000), st.just("")),
 )
+
+
+def objective_of(kind, comparison, quorums):
+    quantity, unit, value, operation = kind
+    of_clause = f" of {operation}" if operation else ""
+    at_clause = f" at k={','.join(map(str, quorums))}" if quorums else ""
+    return parse_threshold(f"{quantity}{of_clause}{comparison}{value:.9f}{unit}{at_clause}", NAME)
+
+
 objectives = st.builds(
-    lambda kind, comparison, quorums: Threshold(
-        kind[0],
-        comparison,
-        round(kind[2], 9),
-        kind[1],
-        quorums and tuple(sorted(quorums)),
-        kind[3],
-    ),
+    objective_of,
     kinds,
     st.sampled_from(["<", "<=", ">", ">="]),
     st.none() | st.sets(st.integers(0, 20), min_size=1),

@@ -1,0 +1,87 @@
+"""The figures that a sweep has for each requirement, and the limits that runs breached; pure."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from orchestration.commands.advise.cost import result_of
+from orchestration.commands.advise.load import latency_at
+from orchestration.commands.advise.selection import Subject
+from orchestration.commands.advise.summary import Conditions, Tested
+from orchestration.commands.drill import protection
+from orchestration.commands.drill.sentences import measured_value
+from orchestration.commands.saturate.results import SearchRun, summarise
+from orchestration.config.limits import format_quorums
+from orchestration.config.thresholds import Threshold
+from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.threshold_results import evaluate, evaluate_all, finding
+from orchestration.report.markup import code, literal
+from orchestration.runs.records import Run
+
+
+def tested_figures(
+    conditions: Conditions,
+    sweep: Run,
+    configuration: Configuration,
+    slowest_request: str,
+    search: SearchRun | None,
+) -> Iterator[Tested]:
+    """``search`` is None unless the user's rate is above that of the sweep."""
+    for requirement in dict.fromkeys(conditions.requirements):
+        for threshold in _thresholds_for(requirement, slowest_request):
+            result = evaluate(threshold, [configuration], sweep.rows)
+            figure = result.checks[0].figure if result.checks else None
+            measured = result_of(configuration, threshold.subject)
+            if threshold.is_response_time and measured and measured.is_handful:
+                figure = None
+            loaded = None
+            if search and conditions.writes_per_s and threshold.is_response_time:
+                loaded = latency_at(
+                    conditions.writes_per_s,
+                    search,
+                    configuration.k,
+                    threshold.subject,
+                    threshold.quantity,
+                )
+            yield Tested(requirement.text, threshold.subject, figure, loaded, result.reason)
+
+
+def _thresholds_for(requirement: Threshold, slowest_request: str) -> Iterator[Threshold]:
+    """Reads dilute the latency of all requests, so the one that slows most must comply too."""
+    if requirement.is_response_time and slowest_request and not requirement.subject:
+        yield replace(requirement, operation=slowest_request)
+    if requirement.is_of_trials:
+        yield requirement
+
+
+class Breach(NamedTuple):
+    """A limit that was given to a run, the k at which it was not met, and the figures."""
+
+    run: str
+    text: str
+    quorums: set[int | None]
+    finding: str
+
+    def __str__(self) -> str:
+        return f"{literal(self.run)} did not meet {code(self.text)}: {literal(self.finding)}."
+
+
+def breaches(subject: Subject) -> Iterator[Breach]:
+    """Those of rehearsals count as failures, and are in ``rehearsals.py``."""
+    if (sweep := subject.sweep) and (texts := sweep.manifest.settings.thresholds):
+        configurations = configurations_of(sweep.rows, sweep.manifest.ack)
+        for result in evaluate_all(texts, configurations, sweep.rows):
+            if quorums := [check.k for check in result.checks if check.status == "breached"]:
+                yield Breach(sweep.manifest.run, result.text, {*quorums}, finding(result))
+    if search := subject.search:
+        results = summarise(search).results
+        if quorums := [each.k for each in results if each.found == "none" or each.breach]:
+            where = f"it was missed at the final rate of k={format_quorums(quorums)}"
+            yield Breach(search.run.manifest.run, search.goal.objective, {*quorums}, where)
+    for drill in subject.drills:
+        drilled = {protection.initial_quorum(drill.manifest), *(each.k for each in drill.outages)}
+        for test in drill.summary.requirements:
+            if test.result == "breached":
+                value = measured_value(test, drill.summary)
+                yield Breach(drill.summary.run, test.text, drilled, f"the result was {value}")
