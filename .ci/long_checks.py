@@ -52,6 +52,9 @@ CHECKS: Final = (
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
     Check("extended:searches", 5, f"{_STATISTICS} guarantees drill/recovery recovery_bounds"),
+    Check(
+        "extended:forecasts", 13, "commands/estimate postgres/observer postgres/change forecasts"
+    ),
     Check("extended:patroni", 5, f"{_ENGINES} patroni set_quorum quorum_command"),
     Check("extended:mariadb", 4, f"{_ENGINES} mariadb mysql semisync"),
     Check("extended:mysql", 5, f"{_ENGINES} mysql semisync"),

@@ -44,6 +44,7 @@ PART_OF_ENGINE = {
 # The paths whose extended tests are in another part, whichever engine they use.
 PATHS_OF_PART = {
     "tools": ("bench", "campaigns", "truth"),
+    "forecasts": ("cluster/forecasts/test_outcomes.py",),
     # They try one rule in many cases, like a campaign.
     "searches": (
         "cluster/test_guarantees.py",

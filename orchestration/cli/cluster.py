@@ -181,6 +181,15 @@ _OBSERVABLE_ACKS = {
                 help="The synchronous_commit level to estimate: remote_write (or memory), on (or "
                 "fsync), or remote_apply (or apply). Default: the server's level.",
             ),
+            Option(
+                "--replica",
+                "replica_names",
+                multiple=True,
+                metavar="NAME",
+                help="Count only the named standbys toward k, such as those outside the primary's "
+                "site. Can be repeated. Default: those that the current setting lists, or else all "
+                "but delayed ones.",
+            ),
             cluster_options.password,
             options.out,
             options.json,

@@ -11,7 +11,8 @@ from orchestration.analysis.links import leaders_zone
 from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
 from orchestration.engines.interface.registry import find
-from orchestration.report.document import Caution, Column, Document, Table
+from orchestration.report.capacity import not_measured
+from orchestration.report.document import Caution, Column, Document, Result, Table
 from orchestration.report.markup import literal
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
@@ -208,6 +209,7 @@ def document(predictions: Sequence[Prediction], assumed: Assumptions) -> Documen
     return Document(
         name="predict",
         sentence=_sentence(main, assumed.engine),
+        results=[Result("Capacity", not_measured(assumed.engine))] if main.k else [],
         table=_table(predictions, assumed),
         warnings=[*_warnings(main, assumed.engine)],
     )
@@ -226,8 +228,8 @@ def _sentence(row: Prediction, engine: Engine) -> str:
         failed += " and its zone"
     return (
         f"Waiting for {count(row.k, engine.follower_noun)} (k={row.k}) is predicted to add "
-        f"{ms(row.p50_ms)} to median latency. Writes that have this quorum survive the failure of "
-        f"{failed}, if the most up-to-date remaining {engine.follower_noun} is promoted."
+        f"at least {ms(row.p50_ms)} to median latency. Writes that have this quorum survive the "
+        f"failure of {failed}, if the most up-to-date remaining {engine.follower_noun} is promoted."
     )
 
 

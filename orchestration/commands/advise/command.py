@@ -7,8 +7,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from orchestration.commands.advise import report
+from orchestration.commands.advise.cost_sentences import UNKNOWN_COST
 from orchestration.commands.advise.decision import Status, decide
-from orchestration.commands.advise.memo import UNKNOWN_COST
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import SUPERSEDED, Obstacle, Why, select
 from orchestration.commands.advise.stored import origin_of, read_all, read_named

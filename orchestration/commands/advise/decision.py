@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from orchestration.commands.advise.evidence import Ending
 from orchestration.commands.advise.facts import facts_of
+from orchestration.commands.advise.in_force import given_up
 from orchestration.commands.advise.load import overload_in_words
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
@@ -33,6 +34,7 @@ class Status(Enum):
     NOT_RECOVERED = "application not recovered", "bad"
     REHEARSAL_FAILED = "a rehearsal failed", "bad"
     REQUESTS_FAILED = "requests failed", "bad"
+    TOO_FEW_CONNECTIONS = "too few connections", "bad"
     LIMIT_BREACHED = "a run breached a limit", "bad"
     QUORUM_UNKNOWN = "k unknown", "doubtful"
     COST_UNKNOWN = "cost inconclusive", "doubtful"
@@ -90,9 +92,11 @@ def _choose(advice: Advice) -> Decision:
     is_complete = bool(advice.chosen) and (bool(advice.conditions.requirements) or not has_gaps)
     is_complete &= Status.REQUESTS_FAILED not in doubts
     answers = [_recommendation(option, advice) + _bad_news(option, advice) for option in options]
+    first = [given_up(option, advice) for option in options]
+    first += [facts_of(option, advice).shortage for option in options]
     return Decision(
         status=min(doubts, key=[*Status].index, default=Status.RECOMMENDED),
-        headline=" ".join([*overloads, *answers]),
+        headline=" ".join(filter(None, [*first, *overloads, *answers])),
         exit_code=ExitCode.OK if is_complete else ExitCode.UNKNOWN,
     )
 
@@ -114,6 +118,7 @@ def _doubts(option: Option, advice: Advice) -> set[Status]:
         Status.NOT_RECOVERED: not facts.is_recovered,
         Status.REHEARSAL_FAILED: bool(facts.failed_rehearsals),
         Status.REQUESTS_FAILED: facts.has_new_failures,
+        Status.TOO_FEW_CONNECTIONS: bool(facts.shortage),
         Status.LIMIT_BREACHED: bool(facts.breached),
         Status.QUORUM_UNKNOWN: isinstance(option.quorum, HiddenQuorum),
         Status.COST_UNKNOWN: not facts.is_cost_known,
@@ -164,7 +169,8 @@ def _recommendation(option: Option, advice: Advice) -> str:
             alternative = f"The smallest k that does so without data loss is k={safe[0]}."
         setting = replication_of(policy).capitalize()
         return f"{setting} (k={option.k}){where} {_needs(advice)}, but can lose data. {alternative}"
-    text = f"{title} (k={option.k}){where}."
+    condition = " only once that is resolved" if facts_of(option, advice).shortage else ""
+    text = f"{title} (k={option.k}){where}{condition}."
     if advice.conditions.requirements or advice.rate_needed:
         text += f" It {_needs(advice)}."
     if facts_of(option, advice).has_lost_after_failover:

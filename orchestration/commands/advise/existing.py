@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.commands.advise import observing
+from orchestration.commands.advise.joining import clusters_of_cost
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.stored import Drill, Origin, origin_of
 from orchestration.commands.advise.summary import DrillOutcome, ExistingCluster
@@ -34,7 +35,9 @@ def existing_cluster(subject: Subject) -> ExistingCluster | None:
     rows = subject.sweep.rows if subject.sweep else []
     # An estimate's address is typically that of production, with a role that cannot write.
     writer = subject.drills[-1] if subject.drills else subject.sweep
+    attached = clusters_of_cost(subject.cost).specs[0].attached if subject.cost else None
     return ExistingCluster(
+        has_chosen_followers=bool(attached and attached.replica_names),
         manager=managers[-1] if managers else "",
         is_by_priority=any(
             row.quorum_setting and row.quorum_setting.is_by_priority for row in rows

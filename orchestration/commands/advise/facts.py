@@ -8,10 +8,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from orchestration.commands.advise.cost import is_cost_known, latencies_of
-from orchestration.commands.advise.policy import option_with_same_cost
+from orchestration.commands.advise.policy import option_with_same_cost, surplus_candidates
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import Advice, Load, Option, Tested
 from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.commands.estimate.sentences import shortage
 from orchestration.config.thresholds import Threshold
 from orchestration.findings.figure import Figure
 from orchestration.findings.waiting import Doubt, doubt_about_wait
@@ -46,7 +47,9 @@ class Facts(NamedTuple):
     """The facts about one k.
 
     Attributes:
-        is_measured: whether a sweep, an estimate or a drill has this k.
+        is_measured: whether a sweep, an estimate or a drill has this k, or it is in force.
+        is_cost_too_high: whether the cost is only an upper bound; see `surplus_candidates`.
+        shortage: the sentences on a client that would lack connections, or "".
         latencies: the sweep's figures of the request that the memo shows.
         load: that of those figures, if the sweep ran the user's own workload.
         is_above_load: whether the user's rate is above that at which their workload was swept.
@@ -63,6 +66,8 @@ class Facts(NamedTuple):
 
     is_measured: bool
     is_cost_known: bool
+    is_cost_too_high: bool
+    shortage: str
     latencies: Mapping[str, Figure]
     load: Load | None
     tested: Sequence[Tested]
@@ -108,11 +113,15 @@ def facts_of(option: Option, advice: Advice) -> Facts:
     noun = workload.noun if workload else "request"
     load = same_cost.load if same_cost else None
     is_above_load = load is not None and (advice.conditions.writes_per_s or 0.0) > load.rate
+    estimated = option.estimated
+    is_in_force = 0 < option.k == advice.in_force.get(option.engine)
     return Facts(
         load=load,
         tested=same_cost.tested if same_cost else (),
         is_above_load=is_above_load,
-        is_measured=bool(option.latency or option.estimated or option.drills),
+        is_measured=bool(option.has_cost or option.drills or is_in_force),
+        is_cost_too_high=surplus_candidates(option, advice) > 0,
+        shortage=shortage(option.k, estimated.consequences.demand) if estimated else "",
         is_cost_known=is_cost_known(option, advice),
         latencies=latencies_of(swept, advice.requests.get(option.engine, "")),
         breached=sorted({*option.breached, *(same_cost.breached if same_cost else ())}),
@@ -120,7 +129,7 @@ def facts_of(option: Option, advice: Advice) -> Facts:
         has_new_failures=bool(
             swept and baseline and often_failing(swept) - often_failing(baseline)
         ),
-        blocks_commits=option.estimated is not None and option.estimated.hangs,
+        blocks_commits=estimated is not None and estimated.hangs,
         has_too_few_faults=option.outcome is not None and option.outcome.has_too_few_faults,
         is_loss_bound_tight=bound is not None and bound.most <= TIGHT_LOSS_BOUND,
         problem=_problem_of(option.outcome),

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from orchestration.analysis.guarantees import guarantees
-from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.commands.advise import drills, hidden, load, rehearsals
-from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
+from orchestration.commands.advise import cost_sentences, drills, hidden, load, rehearsals
 from orchestration.commands.advise.evidence import DOWNTIME, RATE, Ending, of_quantity
 from orchestration.commands.advise.facts import TIGHT_LOSS_BOUND, facts_of
 from orchestration.commands.advise.policy import (
     is_measured_differently,
     last_seen_setting,
-    option_with_same_cost,
     policy_of,
 )
 from orchestration.commands.advise.reasons import (
     evidence_in_words,
     figure_in_words,
     how_to_bound,
-    latency_in_words,
 )
 from orchestration.commands.advise.requirements import tested_evidence
 from orchestration.commands.advise.summary import MET
@@ -31,21 +27,16 @@ from orchestration.engines.interface.runbook import Policy, candidates_of, runbo
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
-from orchestration.findings.wording import percent_change
 from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, latency_decimals, seconds, series, share, shortened
+from orchestration.text import count, seconds, series, share
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from orchestration.commands.advise.summary import Advice, Option
     from orchestration.engines.interface.runbook import Runbook, Step
-    from orchestration.findings.figure import Figure
-
-UNKNOWN_COST = "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
-
 
 # --- the answer -----------------------------------------------------------------------------------
 
@@ -81,11 +72,13 @@ def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
     runbook = runbook_of(policy)
     rehearsed = rehearsals.measured_risk(advice.rehearsed.get(option.engine, ()))
     is_benefit = option.k and not any(observation.is_loss for observation in option.observations)
+    downtime = drills.downtimes(cluster, option.k) if cluster else _downtime(option, policy)
     return {
         "Now": [runbook.now],
-        "Cost": _cost(option, advice) if option.k else ["None."],
-        "Benefit" if is_benefit else "Data loss": _benefit(option, advice, policy),
-        "Downtime": drills.downtimes(cluster, option.k) if cluster else _downtime(option, policy),
+        "Cost": cost_sentences.cost(option, advice) if option.k else ["None."],
+        "Capacity": cost_sentences.unmeasured_capacity(option, advice) if option.k else [],
+        "Benefit" if is_benefit else "Data loss": _benefit(option, advice, policy, runbook),
+        "Downtime": downtime if option.is_tested or (cluster and cluster.drills) else [],
         "Connections": drills.delays(cluster, option.engine) if cluster else [],
         "After a failover": [runbook.after_failover] if option.k else [],
         "New risk": [runbook.too_few, *rehearsed, *_blocking_zones(policy)] if option.k else [],
@@ -112,55 +105,7 @@ def _limits(option: Option, advice: Advice) -> Iterator[str]:
             yield f"{code(requirement.text)}: {evidence_in_words(requirement.quantity, evidence)}."
 
 
-def _cost(option: Option, advice: Advice) -> Iterator[str]:
-    same_cost = option_with_same_cost(option, advice)
-    if same_cost and is_cost_known(option, advice):
-        text = _added_latency(same_cost, advice)
-        setting = recorded_engine(option.engine).client_setting(same_cost.k, same_cost.ack or "")
-        if setting and is_measured_differently(option, advice):
-            text += f" with {code(setting)}"
-        yield f"{text}." if same_cost is option else f"{text}, as at k={same_cost.k}."
-    else:
-        yield UNKNOWN_COST
-        mean = facts_of(option, advice).latencies.get("mean")
-        if same_cost and same_cost.load and mean:
-            rate = load.load_in_words(same_cost, advice.workloads)
-            yield f"At {rate}, the mean latency was {latency_in_words(mean, option, advice)}."
-    swept = same_cost.latency if same_cost else None
-    if swept and (change := swept.throughput) and not load.is_paced(swept):
-        percent = percent_change(change)[0]
-        unclear = {
-            "none": "is unchanged",
-            "noisy": "is inconclusive",
-            "untested": f"{percent} in a single trial",
-        }
-        yield f"Throughput {unclear.get(effect_of(change.ci95), percent)}."
-
-
-def _added_latency(measured: Option, advice: Advice) -> str:
-    """Return a known cost, without a period."""
-    cost = main_cost(measured, advice)
-    amount = _in_ms(cast("Figure", cost.added), sign=True)
-    if measured.latency is None:
-        return f"Median {amount} per commit, estimated from live traffic"
-    text = f"Median latency {amount}"
-    if request := advice.requests.get(measured.engine):
-        text = f"{code(shortened(request))} {amount} on average"
-    if cost.total:
-        text += f" ({_in_ms(cost.total)} in total)"
-    if rate := load.load_in_words(measured, advice.workloads):
-        text += f" at {rate}"
-    text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
-    if base_k := min(each.k for each in advice.options_of(measured.engine) if each.latency):
-        text += f" compared with k={base_k}"
-    return text
-
-
-def _in_ms(figure: Figure, *, sign: bool = False) -> str:
-    return f"{figure.text(latency_decimals([figure.value]), sign=sign)} ms"
-
-
-def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
+def _benefit(option: Option, advice: Advice, policy: Policy, runbook: Runbook) -> Iterator[str]:
     first = advice.options_of(option.engine)[0]
     if option.k and not option.is_tested:
         yield f"Writes wait for a copy on {_followers(policy, option.k)}."
@@ -175,14 +120,11 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     if not option.k:
         yield "Any failover can lose acknowledged writes."
         return
-    is_promoted_by_owner = (
-        cluster and not cluster.manager and OWN_RULE not in policy.engine.promotes
-    )
-    if is_promoted_by_owner and option.k < option.followers:
-        yield f"A failover must promote the most up-to-date {policy.engine.follower_noun}."
-    is_shown = any(observation.is_loss and observation.k == 0 for observation in first.observations)
-    if not is_shown and not first.hidden:
-        yield "Asynchronous replication risks data loss."
+    if cluster and not policy.zones:
+        follower, leader = policy.engine.follower_noun, policy.engine.leader_noun
+        yield f"A {follower} that fails with the {leader}, as on one site, gives no protection."
+    if cluster and (option.k < option.followers or policy.has_chosen_names):
+        yield runbook.safe_failover
     if not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):
         verb = "are copied outside" if home.keeps_writes else "can still be lost with"
         yield f"Writes {verb} zone {literal(home.zone)}."
@@ -202,8 +144,6 @@ def _downtime(option: Option, policy: Policy) -> Iterator[str]:
         yield "A network partition caused a split brain."
     if Ending.UNFINISHED in endings:
         yield "Some failures blocked writes until the nodes were restored."
-    if not outages:
-        yield "Not measured."
 
 
 # --- the sections ---------------------------------------------------------------------------------
@@ -230,10 +170,11 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         steps("Verify", runbook.verification),
         steps("Undo", runbook.rollback),
         steps("If writes block", runbook.emergency),
-        prose("Row locks", _row_limit(option, advice, policy)),
+        steps("Capacity", cost_sentences.capacity_section(option, advice)),
     ]
     if policy.k:
-        shown.append(prose("Data loss (RPO)", _guarantees(policy), runbook.conditions))
+        guarantee = filter(None, [*_guarantees(policy), runbook.safe_failover])
+        shown.append(prose("Data loss (RPO)", guarantee, runbook.conditions))
     if not policy.is_existing:
         shown.append(prose("Downtime (RTO)", [_availability(policy), *runbook.downtime_notes]))
     return shown, [
@@ -251,17 +192,6 @@ def _weaker_runs(option: Option, advice: Advice, policy: Policy, runbook: Runboo
     if "--attach" in commands and policy.ack not in policy.engine.attached_acks:
         texts += ["Apply it to the attached cluster first.", *runbook.attach_notes]
     return [Passage(" ".join(texts), commands, "sh")] if commands else []
-
-
-def _row_limit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
-    same_cost = option_with_same_cost(option, advice)
-    if same_cost and policy.engine.has_row_locks and option.engine not in advice.workloads:
-        added = cost_of(same_cost, "mean").added
-        if added and added.is_valid and added.bounds.least > 0:
-            yield (
-                "A commit holds its row locks while it waits, so one row can take at most about "
-                f"{MS_PER_S / added.value:,.0f} commits per second."
-            )
 
 
 def _followers(policy: Policy, number: int) -> str:
@@ -282,6 +212,11 @@ def _guarantees(policy: Policy) -> Iterator[str]:
             yield (
                 f"The runs named no zones. If a {follower} shares the {leader}'s zone, both can "
                 "fail together; name the zones in `--delay` to take that into account."
+            )
+        elif policy.engine.takes_names and not policy.has_chosen_names:
+            yield (
+                f"If a {follower} can fail with the {leader}, repeat the estimate or the sweep "
+                "with `--replica NAME` for each of the others."
             )
         return
     leader_name, *follower_names = policy.zones.keys()

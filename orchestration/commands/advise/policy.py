@@ -33,6 +33,7 @@ def policy_of(option: Option, advice: Advice) -> Policy:
         settings=engine.parse_settings(advice.settings.get(option.engine, ())),
         names=seen_names or tuple(map(in_own_words, ["leader", *numbered])),
         has_real_names=bool(seen_names),
+        has_chosen_names=cluster is not None and cluster.has_chosen_followers,
         left_out=advice.left_out_names.get(option.engine, ()),
         zones={in_own_words(name): zone for name, zone in zones.items()},
         is_existing=cluster is not None,
@@ -49,7 +50,18 @@ def k_with_same_cost(option: Option, advice: Advice) -> int:
     To wait for k followers in other zones takes as long as to wait for those k and all nearer ones.
     """
     policy = policy_of(option, advice)
-    return option.k + policy.followers - policy.candidates
+    return option.k + (surplus_candidates(option, advice) or policy.followers - policy.candidates)
+
+
+def surplus_candidates(option: Option, advice: Advice) -> int:
+    """Return how many followers counted when the cost was measured, but do not in the setting.
+
+    It is not known whether they are the nearer ones, so the cost of a higher k is an upper bound.
+    """
+    if not (option.k and option.has_cost and option.engine in advice.existing):
+        return 0
+    in_setting = runbook_of(policy_of(option, advice)).candidates or option.followers
+    return max((option.candidates or option.followers) - in_setting, 0)
 
 
 def option_with_same_cost(option: Option, advice: Advice) -> Option | None:

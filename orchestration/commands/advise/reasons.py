@@ -91,6 +91,11 @@ def delay_in_words(delay: Observation) -> str:
     return sentences.delay_in_words(delay.quantity, duration_s, is_over=delay.most is not None)
 
 
+def how_to_price_list(option: Option) -> str:
+    remedy = f"sweep with `--k 0,{option.k}`" if option.latency else "repeat the estimate"
+    return f"your setting was not measured, and may cost less; to measure it, {remedy}"
+
+
 class Reasons:
     def __init__(self, option: Option, advice: Advice, next_runs: NextRuns) -> None:
         self._option, self._advice, self._next_runs = option, advice, next_runs

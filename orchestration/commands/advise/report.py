@@ -10,8 +10,14 @@ from orchestration.commands.advise.chart import draw_frontier
 from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.decision import decide
 from orchestration.commands.advise.existing import ANY_DRILL
+from orchestration.commands.advise.in_force import least_quorum
 from orchestration.commands.advise.next_command import option_to_drill
-from orchestration.commands.advise.policy import is_measured_differently, policy_of
+from orchestration.commands.advise.policy import (
+    is_measured_differently,
+    policy_of,
+    surplus_candidates,
+)
+from orchestration.commands.advise.reasons import how_to_price_list
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.advise.tables import cautions_of, label_of, tables
 from orchestration.config.limits import format_quorums
@@ -44,6 +50,13 @@ def document(advice: Advice, footnote: str) -> Document:
     memos = [memo.sections(option, advice) for option in advice.described_options]
     evidence, *further = tables(advice)
     runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
+    marks = cautions_of([main_cost(option, advice) for option in advice.options])
+    # That table would only repeat the estimate's own.
+    has_only_estimate = len(advice.runs) == 1 and any(each.estimated for each in advice.options)
+    if has_only_estimate:
+        caption = " ".join(map(str, marks))
+        further.insert(0, replace(evidence, heading="Cost at each k", caption=caption))
+        marks = []
     return Document(
         name="advice",
         index_url="../index.html",
@@ -56,8 +69,8 @@ def document(advice: Advice, footnote: str) -> Document:
             draw=lambda: draw_frontier(advice, footnote),
             is_empty=all(option.hidden for option in advice.options),
         ),
-        table=evidence,
-        warnings=[*dict.fromkeys(_warnings(advice))],
+        table=None if has_only_estimate else evidence,
+        warnings=[*dict.fromkeys([*marks, *_warnings(advice)])],
         next_command=_drill_command(advice),
         blocks=[
             *(section for shown, _ in memos for section in shown if section.passages),
@@ -90,7 +103,6 @@ def memo_text(page: Document) -> str:
 
 
 def _warnings(advice: Advice) -> Iterator[Caution]:
-    yield from cautions_of([main_cost(option, advice) for option in advice.options])
     yield from map(Caution, advice.warnings)
     for option in advice.refuted_options:
         causes = runbook_of(policy_of(option, advice)).loss_causes
@@ -102,7 +114,7 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
             yield from _about_setting(option, advice)
     if any(option.k and not option.is_tested for option in advice.recommended_options):
         yield Caution(
-            "Data loss was not tested at this k, so the advice relies on its guarantees.",
+            "Data loss and downtime were not tested at this k.",
             "Apply it in staging, and cause a failover during a drill."
             if _drill_command(advice)
             else "",
@@ -117,6 +129,8 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
 def _about_setting(option: Option, advice: Advice) -> Iterator[Caution]:
     policy = policy_of(option, advice)
     yield from map(Caution, runbook_of(policy).cautions)
+    if surplus_candidates(option, advice):
+        yield Caution(f"{how_to_price_list(option).capitalize()}.")
     if is_measured_differently(option, advice):
         level = f"`--ack {policy.ack}`"
         if policy.is_existing and policy.ack not in policy.engine.attached_acks:
@@ -184,11 +198,15 @@ def _reasons(advice: Advice) -> list[str]:
             observation.is_loss for observation in option.drilled
         ):
             continue  # the lines on the drills say so, with the figures
+        engine = f"{option.engine} " if advice.has_several_engines else ""
+        least_k = least_quorum(advice.options_of(option.engine), advice)
+        if option.answer == MET and option.k < least_k:
+            why = f"it is weaker than today's k={least_k}, which only `--require` permits"
+            quorums.setdefault((engine, why), []).append(option.k)
         unmet = (answer for answer in option.answers if answer != MET)
         for answer, why in zip(unmet, option.why, strict=False):
             if answer != option.answer:
                 continue  # no further run can help a k that is ruled out
-            engine = f"{option.engine} " if advice.has_several_engines else ""
             if isinstance(option.quorum, int):
                 quorums.setdefault((engine, why), []).append(option.quorum)
             elif advice.conditions.requirements or advice.rate_needed:

@@ -32,7 +32,12 @@ from orchestration.commands.advise.policy import (
     option_with_same_cost,
     policy_of,
 )
-from orchestration.commands.advise.reasons import Reasons, delay_in_words, risk_without_quorum
+from orchestration.commands.advise.reasons import (
+    Reasons,
+    delay_in_words,
+    how_to_price_list,
+    risk_without_quorum,
+)
 from orchestration.commands.advise.summary import (
     MET,
     MISSED,
@@ -215,6 +220,8 @@ class _Checker:
             check = min(checks, key=lambda check: (MISSED, UNKNOWN, MET).index(check.answer))
         else:
             check = self._compare_load(requirement) or self._compare(requirement)
+        if requirement.is_of_trials and check.answer == MISSED and self._facts.is_cost_too_high:
+            check = _Check(UNKNOWN, how_to_price_list(self._option))
         return _Check(check.answer, f"{literal(requirement.text)}: {check.why}")
 
     def _compare_load(self, requirement: Threshold) -> _Check | None:

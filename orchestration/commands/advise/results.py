@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
-from orchestration.commands.advise import existing, limits, observing, rehearsals
+from orchestration.commands.advise import existing, in_force, limits, observing, rehearsals
 from orchestration.commands.advise.cost import main_cost, slowest_request
 from orchestration.commands.advise.evidence import LOSS_EVENTS, evidence_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
@@ -118,7 +118,8 @@ class _Advisor:
     def add_to_advice(self) -> None:
         subject, advice, engine = self._subject, self._advice, self._subject.engine
         self._describe_runs()
-        self._describe_cluster()
+        self._describe_existing_cluster()
+        self._describe_conditions()
         quorums = self._quorums()
         unchecked = replace(advice, options=[*map(self._option, quorums)])
         next_runs = NextRuns(self._ack, quorums, subject, self._request)
@@ -135,9 +136,11 @@ class _Advisor:
         next_runs = next_runs._replace(ruled_out=ruled_out)
         options = checked(next_runs)
         advice.options.extend(options)
-        if met := [option.k for option in options if option.answer == MET]:
+        least_k = in_force.least_quorum(options, advice)
+        eligible = [option for option in options if option.k >= least_k]
+        if met := [option.k for option in eligible if option.answer == MET]:
             advice.chosen[engine] = met[0]
-        elif promising := [option.k for option in options if option.lacks_only_failovers]:
+        elif promising := [option.k for option in eligible if option.lacks_only_failovers]:
             advice.provisional[engine] = promising[0]
         if self._cluster:
             url = self._cluster.url
@@ -227,7 +230,7 @@ class _Advisor:
             found[search.run.manifest.run] = [*at_final_rates(search, summarise(search))]
         return [f"{literal(run)}: {each.cause}" for run, all_ in found.items() for each in all_]
 
-    def _describe_cluster(self) -> None:
+    def _describe_existing_cluster(self) -> None:
         subject, advice, engine = self._subject, self._advice, self._subject.engine
         if self._cluster:
             advice.existing[engine] = self._cluster
@@ -235,6 +238,14 @@ class _Advisor:
                 advice.warnings.append(
                     "The throughput was measured on a local cluster, not on yours."
                 )
+        today = in_force.quorum_in_force(subject.history, self._followers)
+        if today is not None and not subject.hidden:
+            advice.in_force[engine] = today
+        if subject.estimate and subject.estimate.follower_names:
+            advice.follower_names[engine] = subject.estimate.follower_names
+
+    def _describe_conditions(self) -> None:
+        subject, advice, engine = self._subject, self._advice, self._subject.engine
         for chaos in subject.chaos:
             advice.fault_settings[engine] = chaos.settings
             if chaos.zones:
@@ -245,7 +256,10 @@ class _Advisor:
                 advice.zones[engine] = zones
             if run.manifest.custom:
                 advice.workloads[engine] = OwnWorkload(
-                    workload(run.manifest), request_noun(run.manifest), self._per_task
+                    workload(run.manifest),
+                    request_noun(run.manifest),
+                    self._per_task,
+                    run.manifest.custom.is_built_in,
                 )
         if subject.sweep:
             self._describe_sweep(subject.sweep.manifest)
@@ -256,6 +270,9 @@ class _Advisor:
         advice.requests[engine] = self._request
         if manifest.cluster.has_delays:
             advice.simulated.append(engine)
+        delays = {link.delay_ms for link in manifest.cluster.link_per_follower}
+        if not manifest.cluster.attached and len(delays) <= 1:
+            advice.equal_links.append(engine)
         if manifest.follower_names:
             advice.follower_names[engine] = manifest.follower_names
         if manifest.left_out_names:
@@ -267,6 +284,8 @@ class _Advisor:
         if self._cluster and (k := self._cluster.quorum_of_service):
             return sorted({k, *self._latencies, *({0} & self._waits.keys())})
         quorums = {*self._latencies, *self._waits, *self._rates, *self._chaos}
+        if quorums and (today := self._advice.in_force.get(self._subject.engine)):
+            quorums.add(today)
         if self._cluster and self._followers:
             drilled = {
                 observation.k
@@ -284,7 +303,7 @@ class _Advisor:
         latency, wait = self._latencies.get(k), self._waits.get(k)
         chaos_run, outcome = self._chaos.get(k, ("", None))
         hidden = None if k else subject.hidden
-        observations = [] if hidden else [*observing.of_guarantees(self._followers, k)]
+        observations = [] if hidden else [*observing.of_guarantees(max(self._followers, k), k)]
         if subject.sweep and latency:
             observations += observing.of_sweep(subject.sweep.manifest.run, latency, self._request)
         sustained = None
@@ -327,7 +346,8 @@ class _Advisor:
         return Option(
             engine=subject.engine,
             k=k,
-            followers=self._followers,
+            followers=max(self._followers, k),
+            candidates=_candidates(subject, k, wait),
             latency=latency,
             added_ms=None if hidden else added_ms,
             outcome=outcome,
@@ -392,8 +412,20 @@ def _estimated_waits(subject: Subject, ack: str) -> dict[int, Estimated]:
     if subject.estimate is None or subject.hidden or subject.estimate.estimate.ack != ack:
         return {}
     quorums = subject.estimate.estimate.quorums
-    waits = {wait.k: Estimated(ack, wait.wait_ms, wait.hangs) for wait in quorums}
+    commits_per_s = subject.estimate.estimate.commits_per_s
+    waits = {
+        wait.k: Estimated(ack, wait.wait_ms, wait.hangs, wait.consequences, commits_per_s)
+        for wait in quorums
+        if wait.k <= subject.estimate.clusters[0].followers
+    }
     return waits | {0: Estimated(ack, dict.fromkeys(quorums[0].wait_ms, 0.0))}
+
+
+def _candidates(subject: Subject, k: int, wait: Estimated | None) -> int | None:
+    for row in subject.sweep.rows if subject.sweep else ():
+        if row.k == k and (setting := row.quorum_setting):
+            return k if setting.is_by_priority else len(setting.followers)
+    return len(wait.consequences.among) if wait and wait.consequences.among else None
 
 
 def _max_throughputs(subject: Subject, ack: str) -> dict[int, QuorumResult]:

@@ -16,6 +16,7 @@ from orchestration.commands.advise.evidence import (
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.chaos.risk import LossBound
 from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.estimate.results import Consequences
 from orchestration.commands.rehearsal.summary import Reads
 from orchestration.commands.saturate.results import SearchOutcome
 from orchestration.config.rehearsal import Fault
@@ -172,12 +173,14 @@ class Estimated(msgspec.Struct, frozen=True):
     """How long commits would wait at one k, according to ``quorumeter estimate``.
 
     Attributes:
-        ack, wait_ms, hangs: as in the estimate.
+        ack, wait_ms, hangs, consequences, commits_per_s: as in the estimate.
     """
 
     ack: str
     wait_ms: dict[str, float | None]
     hangs: bool = False
+    consequences: Consequences = Consequences()
+    commits_per_s: float | None = None
 
 
 class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
@@ -185,6 +188,7 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         is_by_priority: whether the sweep waited for particular followers, not for the fastest.
+        has_chosen_followers: whether the sweep or the estimate had ``--replica``.
         drills: all of its drills, including those with an unknown k.
         url: the last address that was written to: that of its newest drill, or else of its sweep.
         readings: what it revealed at the start of each run and after each outage, oldest first.
@@ -195,6 +199,7 @@ class ExistingCluster(msgspec.Struct, frozen=True, kw_only=True):
 
     manager: str
     is_by_priority: bool
+    has_chosen_followers: bool = False
     drills: list[DrillOutcome]
     drill_command: str
     url: str
@@ -239,6 +244,8 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         sustains: the answer to whether k sustains the user's rate; None if that is not tested.
         hidden: None unless the cluster hides its write quorum. The option is then the cluster as it
             is, and its k of 0 counts only the visible followers.
+        candidates: among how many followers the sweep or the estimate took the fastest k; None if
+            among all.
         tested: the sweep's figures for the requirements.
         breached: the limits that were given to the runs themselves, and not met at this k.
     """
@@ -265,6 +272,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     loaded_ms: dict[str, Figure] = {}
     sustains: Answer | None = None
     hidden: HiddenQuorum | None = None
+    candidates: int | None = None
     tested: list[Tested] = []
     breached: list[str] = []
 
@@ -329,11 +337,13 @@ class OwnWorkload(msgspec.Struct, frozen=True):
         noun: the word for its requests, such as "transaction".
         requests_per_task: only if a run scheduled the tasks of plain Locust users. Rates then count
             tasks.
+        is_built_in: whether it is one of pgbench's own scripts.
     """
 
     description: str
     noun: str
     requests_per_task: float | None = None
+    is_built_in: bool = False
 
     @property
     def rate_unit(self) -> str:
@@ -347,12 +357,15 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
         runs, warnings: the runs that were combined, and reasons to doubt the combination.
         conditions: the user's inputs.
         options: one per engine and k.
-        chosen: by engine, the smallest k that meets all requirements.
+        chosen: by engine, the smallest k that meets all requirements. It is below ``in_force`` only
+            with ``--require``, or if that k does not sustain the rate.
+        in_force: by engine, the k that the user's cluster has today, if it is known.
+        equal_links: the engines whose sweep was local, with the same delays for every follower.
         zones: by engine, the zone of each node, starting with the leader.
         settings, fault_settings: by engine, the ``--set`` values of the sweep and of the chaos run.
         commands: the command lines of the runs and of ``advise``.
-        follower_names, left_out_names: by engine, the replicas that an attached sweep counted and
-            excluded.
+        follower_names, left_out_names: by engine, the replicas that an attached sweep or an
+            estimate counted and excluded.
         repeat_commands: by engine and by each other acknowledgment level, the commands that repeat
             the runs with that level.
         workloads: by engine, the custom workload if it gave the costs.
@@ -373,6 +386,8 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     conditions: Conditions
     options: list[Option]
     chosen: dict[str, int]
+    in_force: dict[str, int] = {}
+    equal_links: list[str] = []
     zones: dict[str, dict[str, str]] = {}
     settings: dict[str, list[str]] = {}
     fault_settings: dict[str, tuple[str, ...]] = {}

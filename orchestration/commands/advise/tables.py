@@ -132,15 +132,8 @@ def _evidence(advice: Advice) -> Table:
     ]
     caption = MARGIN if any(cost.added and cost.added.ci95 for cost in costs) else ""
     if any(option.outcome for option in options):
-        caption = f"{caption} {EVIDENCE}".strip()
-        columns += [
-            Column(
-                _chaos_heading("failovers with\ndata loss", advice),
-                [*map(losing_failovers, options)],
-            ),
-            Column("risk in\nworst fault", [*map(_loss_bound, options)], rank=2),
-            Column("forced\npromotions", [*map(_forced, options)], rank=2),
-        ]
+        heading = _chaos_heading("failovers with\ndata loss", advice)
+        columns.append(Column(heading, [*map(losing_failovers, options)]))
     if advice.conditions.requirements or advice.rate_needed:
         answers = [ANSWERS[option.answer] for option in options]
         columns.append(words("meets\nrequirements", answers, tones=TONES, rank=1))
@@ -153,11 +146,13 @@ def _failovers(advice: Advice) -> Table:
     options = advice.options
     columns, caption = [], ""
     if any(option.outcome for option in options):
-        caption = FAILOVERS
+        caption = f"{FAILOVERS} {EVIDENCE}"
         columns += [
             words(_chaos_heading("writes lost", advice), [*map(_writes_lost, options)]),
             words(_chaos_heading("write downtime", advice), [*map(_downtime, options)]),
             words("worst fault", [*map(_worst_fault, options)]),
+            Column("risk in worst fault", [*map(_loss_bound, options)]),
+            Column("forced promotions", [*map(_forced, options)]),
         ]
     nouns = {recorded_engine(option.engine).follower_noun for option in options}
     followers = plural(nouns.pop()) if len(nouns) == 1 else "followers"

@@ -14,11 +14,13 @@ from rich.text import Text
 
 from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.commands.estimate.clients import Sessions
 from orchestration.commands.estimate.report import RUN_TYPE, EstimateRun, document
 from orchestration.commands.estimate.results import GRACE_S, Activity, estimate_costs, waits
 from orchestration.config.limits import WATCHED
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.observer import Counters
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError, ExitCode
 from orchestration.report.media import print_document
@@ -37,7 +39,7 @@ if TYPE_CHECKING:
 
     from orchestration.commands.estimate.results import Prices
     from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.observer import Observer, ReplicationState
+    from orchestration.engines.interface.observer import Observer, ReplicationState, Selection
 
 # The commit rate varies, so a suggested duration is longer than the one that would just suffice.
 DURATION_MARGIN = 1.2
@@ -49,34 +51,42 @@ def run(
     *,
     ack: str | None,
     duration_s: float,
+    replica_names: tuple[str, ...] = (),
     password_file: Path | None,
     is_json: bool,
     out: Path | None,
 ) -> int:
     """Print the state of the primary at an address, watch it, and print the cost of each k."""
-    spec = ClusterSpec(engine=engine.name, location=Attached(url))
+    spec = ClusterSpec(engine=engine.name, location=Attached(url, replica_names=replica_names))
     context = ClusterContext(secret=password_of(spec, password_file))
     primary: Observer = import_module(engine.observer).create_observer(engine, spec, context)
     console = make_console(stderr=is_json)
     options = shell.to_words({"--ack": ack, "--password-file": password_file, "--out": out})
     command = ["quorumeter", "estimate", url, *options]
+    for name in replica_names:
+        command += ["--replica", name]
     if is_json:
         command.append("--json")
     try:
         is_changed = report_leftover(primary.leftover())
         state = primary.state()
         _show_state(console, state, primary.leader_url)
-        estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, command)
+        primary.selection()  # refuses an unknown --replica before the observation
+        estimate, state, selection = _watch(
+            primary, state, ack or state.ack, duration_s, console, command
+        )
     finally:
         primary.stop()
+    followers = max(len(selection.counted), selection.current.k if selection.current else 0)
     observed = EstimateRun(
         run=ESTIMATE,
-        clusters=(dataclasses.replace(spec, followers=len(estimate.standbys)),),
+        clusters=(dataclasses.replace(spec, followers=followers),),
+        follower_names=selection.counted,
         revealed=state.revealed,
         estimate=estimate,
         quorum_in_force=state.quorum_in_force,
         assumed=state.settings_for(estimate.ack),
-        notes=state.notes(),
+        notes=[*state.notes(), *selection.notes],
     )
     if is_json:
         print_json(to_json(estimate).decode())
@@ -118,14 +128,16 @@ def _watch(
     duration_s: float,
     console: Console,
     command: list[str],
-) -> tuple[Prices, ReplicationState]:
-    """Return the estimate, and the state at its end."""
+) -> tuple[Prices, ReplicationState, Selection]:
+    """Return the estimate, and the state at its end, when a delayed standby has shown itself."""
     names = primary.standbys()
     print_note(f"Observing commits on {primary.leader_url} for {exact(duration_s)} s.")
-    with primary.sampling_sessions() as sessions:
-        first_transaction = primary.next_transaction()
+    sessions = Sessions()
+    with primary.sampling_sessions(sessions.add):
+        first = primary.counters()
         rows = np.concatenate([*primary.watch(ack, duration_s)])
-        transactions = primary.next_transaction() - first_transaction
+        last = primary.counters()
+    grown = Counters(last.transaction_ids - first.transaction_ids, last.commits - first.commits)
     state = primary.state()
     if state.obstacle(primary.leader_url) or len(state.warnings()) > len(before.warnings()):
         console.print("The replication state changed during the observation:")
@@ -136,22 +148,28 @@ def _watch(
             f"The estimate is invalid, because {which} connected or disconnected during the "
             "observation. Run the command again."
         )
+    selection = primary.selection()
     polls = np.stack([rows[rows[:, 0] == pid, 1:] for pid in names])
     observed = waits(polls)
     flushes = len(observed.at_s)
-    if not flushes or not transactions:
+    if not flushes or not grown.transaction_ids:
         raise ClusterError(
             "No commit was observed. Run the command while the application is writing."
         )
     if flushes < SAMPLES_NEEDED["p50"]:
         raise ClusterError(_longer_run(command, flushes, observed.measured_s, "p50"))
+    watched_s = observed.measured_s + GRACE_S
+    commits = sessions.commits(grown, flushes * watched_s / observed.measured_s, watched_s)
     activity = Activity(
-        commits_per_s=transactions / float(polls[0, -1, 0] - polls[0, 0, 0]),
-        lock_waits=sessions.lock_waits,
+        ids_per_s=grown.transaction_ids / watched_s,
+        commits_per_s=commits / watched_s,
+        lock_wait_share=sessions.lock_wait_share,
         sessions=sessions.most,
+        pools=sessions.pools(commits, watched_s),
     )
-    estimate = estimate_costs(observed, [*names.values()], ack, activity)
-    return replace(estimate, leader_url=primary.leader_url, state=msgspec.to_builtins(state)), state
+    estimate = estimate_costs(observed, [*names.values()], ack, activity, selection)
+    estimate = replace(estimate, leader_url=primary.leader_url, state=msgspec.to_builtins(state))
+    return estimate, state, selection
 
 
 def _save(run: EstimateRun, root: Path) -> None:

@@ -4,13 +4,16 @@ from pathlib import Path
 
 import msgspec
 
-from orchestration.commands.estimate.results import Prices, Wait
+from orchestration.commands.estimate import sentences
+from orchestration.commands.estimate.results import Prices, Wait, main_quorum
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ExitCode
+from orchestration.report.capacity import not_measured
 from orchestration.report.document import Caution, Column, Document, Result, Table, words
 from orchestration.report.markup import literal
 from orchestration.runner.run_types import RunType
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import RunHeader, UnreadableRunError, read_manifest
 from orchestration.text import count, fixed, latency_decimals
@@ -23,6 +26,7 @@ class EstimateRun(RunHeader, kw_only=True):
         quorum_in_force: as in `ReplicationState`.
         notes: the notes and the warnings of that state.
         assumed: the settings to which the estimate applies.
+        follower_names: the standbys that a sweep would count toward k.
     """
 
     clusters: tuple[ClusterSpec]
@@ -31,6 +35,7 @@ class EstimateRun(RunHeader, kw_only=True):
     quorum_in_force: int
     assumed: str
     notes: list[str]
+    follower_names: tuple[str, ...] = ()
 
 
 def read(folder: Path) -> EstimateRun:
@@ -44,7 +49,8 @@ def document(run: EstimateRun, estimate: Prices) -> Document:
     rows: list[tuple[str, Wait, str]] = []
     for quorum in estimate.quorums:
         label = f"k={quorum.k}"
-        if quorum.k == run.quorum_in_force:
+        effects = quorum.consequences
+        if effects.is_current or (not effects.among and quorum.k == run.quorum_in_force):
             label += " (current)"
         rows.append((label, quorum, f"{literal(quorum.last)} ({quorum.last_share:.0%})"))
     rows += [(f"only {literal(standby.name)}", standby, "") for standby in estimate.standbys]
@@ -56,14 +62,26 @@ def document(run: EstimateRun, estimate: Prices) -> Document:
                 "blocks" if wait.hangs else fixed(wait.wait_ms[name], decimals)
                 for _, wait, _ in rows
             ],
+            rank=0 if name in {"p50", "max"} else 1,
         )
-        for name in ("p50", "p99")
+        for name in ("p50", "mean", "p99", "max")
     )
-    behind = count(estimate.quorums[0].waiting_most, "commit")
+    behind = count(min(wait.waiting_most for _, wait, _ in rows), "commit")
+    main = main_quorum(estimate.quorums)
+    headline = [
+        literal(estimate.sentence),
+        *sentences.slower_commits(main.wait_ms, main.consequences),
+        sentences.shortage(main.k, main.consequences.demand),
+    ]
+    capacity = [
+        not_measured(recorded_engine(run.clusters[0].engine), run.revealed.manager),
+        *sentences.capacity(main.wait_ms, main.consequences, estimate.commits_per_s),
+    ]
     return Document(
         name=run.run,
-        sentence=literal(estimate.sentence),
+        sentence=" ".join(filter(None, headline)),
         results=[
+            Result("Capacity", " ".join(capacity)),
             Result("Assumes", f"{run.assumed}."),
             Result("Lag", f"Up to {behind}. Promoting a lagging standby can lose far more."),
         ],
@@ -71,7 +89,7 @@ def document(run: EstimateRun, estimate: Prices) -> Document:
             columns=[
                 words("waiting for", [name for name, _, _ in rows]),
                 *latencies,
-                words("usually last", [last for _, _, last in rows], rank=1),
+                words("usually last", [last for _, _, last in rows], rank=2),
             ]
         ),
         warnings=[Caution(literal(text)) for text in (*run.notes, *estimate.warnings)],

@@ -17,11 +17,14 @@ import msgspec
 import numpy as np
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
+from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.estimate.clients import Pool, fullest
+from orchestration.engines.interface.observer import Listing, Selection
 from orchestration.load.contract.histogram import LatencyCounts
-from orchestration.text import count, ms
+from orchestration.text import count, ms, series
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from numpy.typing import NDArray
 
@@ -32,9 +35,8 @@ GRACE_S = 1.0
 BUSY_PER_S = 20
 # A standby that has not acknowledged a commit for this long counts as unresponsive, not as slow.
 HANGING_S = 5.0
-# A transaction also holds its locks for its own work, so a queue forms well below the limit that
-# the wait alone sets: 150 commits/s to one row collapsed at a limit of 164.
-SAFE_SHARE_OF_ROW_LIMIT = 0.5
+# Rarer waits for row locks occur on any busy server.
+CONTENDED_SHARE = 0.01
 # Polling can distinguish flushes up to about this rate.
 RESOLVED_FLUSHES_PER_S = 100
 
@@ -43,14 +45,16 @@ class Activity(NamedTuple):
     """The activity of the clients during the observation.
 
     Attributes:
-        commits_per_s: Write transactions, including subtransactions and those rolled back.
-        lock_waits: For each sample, how many sessions were waiting for a row lock.
+        ids_per_s: Write transactions, including subtransactions and those rolled back.
+        commits_per_s: Those that committed, without subtransactions; None if unknown.
         sessions: The largest number of client sessions; 0 if unknown.
     """
 
-    commits_per_s: float
-    lock_waits: Sequence[int] = ()
+    ids_per_s: float
+    commits_per_s: float | None = None
+    lock_wait_share: float | None = None
     sessions: int = 0
+    pools: Sequence[Pool] = ()
 
 
 class Waits(NamedTuple):
@@ -143,6 +147,41 @@ class Standby(Wait, frozen=True, kw_only=True):
     name: str
 
 
+class Demand(msgspec.Struct, frozen=True):
+    """The client that would use the largest share of its connections.
+
+    Attributes:
+        needed: How many it would use on average, to keep its present commit rate.
+    """
+
+    pool: Pool
+    needed: float
+
+    @property
+    def is_short(self) -> bool:
+        return self.needed > self.pool.connections
+
+
+class Consequences(msgspec.Struct, frozen=True, kw_only=True):
+    """What follows from the setting for one k. Estimates up to version 0.7.0 have the defaults.
+
+    Attributes:
+        among: The standbys whose acknowledgments count.
+        is_current: Whether this setting is in force.
+        added_ms: How much longer than today a commit would wait on average; at least 0.
+        demand: None if no client with a fixed pool would need notably more connections.
+        fastest, without_fastest_ms: The standby whose failure would raise the median wait most, and
+            that median. They are empty if commits would then block.
+    """
+
+    among: tuple[str, ...] = ()
+    is_current: bool = False
+    added_ms: float = 0.0
+    demand: Demand | None = None
+    fastest: str = ""
+    without_fastest_ms: float | None = None
+
+
 class EstimatedCost(Wait, frozen=True, kw_only=True):
     """The latency that a write quorum would add.
 
@@ -157,6 +196,7 @@ class EstimatedCost(Wait, frozen=True, kw_only=True):
     last: str
     last_share: float
     commits_per_s_per_client: float
+    consequences: Consequences = Consequences()
 
 
 class Prices(msgspec.Struct, frozen=True, kw_only=True):
@@ -168,6 +208,7 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
             acknowledges a commit.
         measured_s: How long commits were counted.
         commits: The write transactions in that time, including subtransactions and rollbacks.
+        commits_per_s: The approximate rate of commits that wrote, without subtransactions.
         flushes: The WAL flushes whose waits were timed. Flushes between two polls count once.
         lock_wait_share: The fraction of samples in which a session waited for a row lock, or None
             without samples.
@@ -182,6 +223,7 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     ack: str
     measured_s: float
     commits: int
+    commits_per_s: float | None = None
     flushes: int
     lock_wait_share: float | None
     warnings: list[str]
@@ -191,73 +233,114 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     standbys: list[Standby]
 
 
-def estimate_costs(observed: Waits, names: Sequence[str], ack: str, activity: Activity) -> Prices:
-    """Return the added latency of every k from 1 up. Requires at least one flush."""
+def estimate_costs(
+    observed: Waits,
+    names: Sequence[str],
+    ack: str,
+    activity: Activity,
+    selection: Selection | None = None,
+) -> Prices:
+    """Return the added latency of every k from 1 up. Requires at least one flush.
+
+    Without a ``selection``, no k is in force, and each k waits for the fastest standbys.
+    """
+    selection = selection or Selection([Listing(k + 1, (*names,)) for k in range(len(names))])
     flushes = len(observed.at_s)
-    commits = round(activity.commits_per_s * observed.measured_s)
+    commits = round(activity.ids_per_s * observed.measured_s)
     per_flush = max(commits / flushes, 1.0)
     standbys = [
         Standby(name=name, **_wait_fields(observed, wait_s, per_flush, hangs=hangs))
         for name, wait_s, hangs in zip(names, observed.wait_s, observed.is_hanging, strict=True)
     ]
     quorums = []
-    # Rank per commit, because a shared link or the primary makes standbys slow at the same time.
-    for k, kth in enumerate(np.argsort(observed.wait_s, axis=0, kind="stable"), 1):
+    for listing in selection.proposed:
+        kth, wait_s, hangs = _wait_under(listing, observed, names)
         ((last, times),) = Counter(kth.tolist()).most_common(1)
-        wait_s = observed.wait_s[kth, np.arange(flushes)]
-        hangs = k > observed.is_hanging.count(False)
         quorums.append(
             EstimatedCost(
-                k=k,
+                k=listing.k,
                 last=names[last],
                 last_share=times / flushes,
                 commits_per_s_per_client=0.0 if hangs else float(1 / wait_s.mean()),
+                consequences=_consequences(listing, selection.current, observed, names, activity),
                 **_wait_fields(observed, wait_s, per_flush, hangs=hangs),
             )
-        )
-    samples = activity.lock_waits
-    lock_wait_share = sum(map(bool, samples)) / len(samples) if samples else None
-    warnings = _contention(quorums, activity.commits_per_s, lock_wait_share)
-    # A session that waits for its flush has at most one commit in each.
-    if 0 < activity.sessions < per_flush and flushes < RESOLVED_FLUSHES_PER_S * observed.measured_s:
-        warnings.append(
-            f"There were {per_flush:,.0f} commits per WAL flush, from at most "
-            f"{count(activity.sessions, 'session')}. Clients probably set synchronous_commit "
-            "= off, and no value of k protects such commits."
         )
     return Prices(
         sentence=_sentence(quorums),
         ack=ack,
         measured_s=observed.measured_s,
         commits=commits,
+        commits_per_s=activity.commits_per_s,
         flushes=flushes,
-        lock_wait_share=lock_wait_share,
-        warnings=warnings,
+        lock_wait_share=activity.lock_wait_share,
+        warnings=[*_warnings(activity, flushes / observed.measured_s)],
         quorums=quorums,
         standbys=standbys,
     )
 
 
-def _contention(
-    quorums: Sequence[EstimatedCost], commits_per_s: float, lock_wait_share: float | None
-) -> list[str]:
-    """Return a warning if the commit rate would be too high for one row at some k."""
-    at_risk = (
-        quorum
-        for quorum in quorums
-        if 0 < SAFE_SHARE_OF_ROW_LIMIT * quorum.commits_per_s_per_client < commits_per_s
+class _QuorumWaits(NamedTuple):
+    """For each commit, the index of the standby that completes the quorum, and its wait."""
+
+    kth: NDArray[np.intp]
+    wait_s: NDArray[np.float64]
+    hangs: bool
+
+
+def _awaited(listing: Listing) -> tuple[str, ...]:
+    return listing.names[: listing.k] if listing.is_by_priority else listing.names
+
+
+def _wait_under(listing: Listing, observed: Waits, names: Sequence[str]) -> _QuorumWaits:
+    awaited = np.array([names.index(name) for name in _awaited(listing)])
+    # Rank per commit, because a shared link or the primary makes standbys slow at the same time.
+    kth = awaited[np.argsort(observed.wait_s[awaited], axis=0, kind="stable")[listing.k - 1]]
+    responding = sum(not observed.is_hanging[index] for index in awaited)
+    return _QuorumWaits(kth, observed.wait_s[kth, np.arange(len(kth))], responding < listing.k)
+
+
+def _consequences(
+    listing: Listing,
+    current: Listing | None,
+    observed: Waits,
+    names: Sequence[str],
+    activity: Activity,
+) -> Consequences:
+    _, wait_s, hangs = _wait_under(listing, observed, names)
+    today_s = _wait_under(current, observed, names).wait_s.mean() if current else 0.0
+    added_s = 0.0 if hangs else max(float(wait_s.mean() - today_s), 0.0)
+    pool = fullest(activity.pools, added_s)
+    without_ms = {}
+    for failed in _awaited(listing) if len(listing.names) > listing.k else ():
+        remaining = listing._replace(names=tuple(name for name in listing.names if name != failed))
+        if not (degraded := _wait_under(remaining, observed, names)).hangs:
+            without_ms[failed] = MS_PER_S * float(np.median(degraded.wait_s))
+    fastest = max(without_ms, key=lambda name: without_ms[name], default="")
+    return Consequences(
+        among=_awaited(listing),
+        is_current=listing == current,
+        added_ms=MS_PER_S * added_s,
+        demand=Demand(pool, pool.needed(added_s)) if pool else None,
+        fastest=fastest,
+        without_fastest_ms=without_ms.get(fastest),
     )
-    quorum = next(at_risk, None)
-    if quorum is None:
-        return []
-    warning = (
-        f"With k={quorum.k}, one row can take at most {quorum.commits_per_s_per_client:,.0f} "
-        f"commits/s; the whole server handles {commits_per_s:,.0f} commits/s. If many update the "
-        "same row, they can wait far longer."
-    )
-    if lock_wait_share:
-        warning += f" Sessions already wait for row locks {lock_wait_share:.1%} of the time."
-    return [warning]
+
+
+def _warnings(activity: Activity, flushes_per_s: float) -> Iterator[str]:
+    if (activity.lock_wait_share or 0.0) >= CONTENDED_SHARE:
+        yield (
+            f"Sessions already wait for row locks {activity.lock_wait_share:.1%} of the time. A "
+            "commit holds its locks while it waits for standbys."
+        )
+    # A session that waits for its flush has at most one commit in each.
+    per_flush = (activity.commits_per_s or 0.0) / flushes_per_s
+    if 0 < activity.sessions < per_flush and flushes_per_s < RESOLVED_FLUSHES_PER_S:
+        yield (
+            f"There were {per_flush:,.0f} commits per WAL flush, from at most "
+            f"{count(activity.sessions, 'session')}. Clients probably set synchronous_commit "
+            "= off, and no value of k protects such commits."
+        )
 
 
 def _wait_fields(
@@ -279,12 +362,21 @@ def _wait_fields(
     }
 
 
+def main_quorum(quorums: Sequence[EstimatedCost]) -> EstimatedCost:
+    """Return the k in force, or else k=1."""
+    return next((quorum for quorum in quorums if quorum.consequences.is_current), quorums[0])
+
+
 def _sentence(quorums: Sequence[EstimatedCost]) -> str:
     sentences = []
-    if p50_ms := quorums[0].wait_ms["p50"]:
-        sentences.append(
-            f"Waiting for the fastest standby (k=1) costs about {ms(p50_ms)} per commit."
-        )
+    main = main_quorum(quorums)
+    if p50_ms := main.wait_ms["p50"]:
+        among = main.consequences.among
+        whom = "the fastest standby" if main.k == 1 else f"the {main.k} fastest standbys"
+        if len(among) < len(quorums):
+            whom = series(among) if len(among) == main.k else f"{main.k} of {series(among)}"
+        k = f"k={main.k}, as today" if main.consequences.is_current else f"k={main.k}"
+        sentences.append(f"Waiting for {whom} ({k}) costs at least {ms(p50_ms)} per commit.")
     if first := next((quorum for quorum in quorums if quorum.hangs), None):
         sentences.append(f"With k={first.k} or more, commits would block waiting for {first.last}.")
     return " ".join(sentences)

@@ -15,6 +15,7 @@ class Manager(NamedTuple):
         to_wait: the instruction with which commits wait for {k} followers.
         to_stop_waiting: the instruction with which they wait for none.
         difference: sentences on what the manager does about commits that block.
+        on_failover: sentences on whether it enforces the condition for a failover without loss.
         is_service: whether it can replicate in a way that the server does not show.
     """
 
@@ -23,6 +24,7 @@ class Manager(NamedTuple):
     to_wait: str
     to_stop_waiting: str
     difference: str
+    on_failover: str = ""
     is_service: bool = False
 
 
@@ -46,7 +48,8 @@ MANAGERS: Final = {
         setting="`.spec.postgresql.synchronous`",
         to_wait=(
             "In the Cluster resource, set `method: any` and `number: {k}` under "
-            "`.spec.postgresql.synchronous`."
+            "`.spec.postgresql.synchronous`. From version 1.28, also set `failoverQuorum: true` "
+            "there, unless you prefer a failover that can lose commits to one that waits."
         ),
         to_stop_waiting=(
             "Remove `.spec.postgresql.synchronous` from the Cluster resource, or else the older "
@@ -55,6 +58,9 @@ MANAGERS: Final = {
         difference=(
             "CloudNativePG lets commits block by default (`dataDurability: required`). With "
             "`preferred`, it lowers k while standbys are missing, so commits can be unprotected."
+        ),
+        on_failover=(
+            "CloudNativePG ensures that only with `failoverQuorum: true`, which can delay it."
         ),
     ),
     "pg_auto_failover": Manager(

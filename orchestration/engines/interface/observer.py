@@ -5,11 +5,10 @@ The module that `Engine.observer` names has ``create_observer(engine, spec, cont
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
     import numpy as np
@@ -19,17 +18,64 @@ if TYPE_CHECKING:
     from orchestration.engines.interface.status import Leftover
 
 
-@dataclass(slots=True)
-class Sessions:
-    """Samples of the client sessions.
+class Client(NamedTuple):
+    role: str
+    database: str
+    host: str
+    application: str
+
+
+class SessionGroup(NamedTuple):
+    """How many of one client's sessions were in each state in one sample.
 
     Attributes:
-        lock_waits: for each sample, how many sessions were waiting for a row lock.
-        most: the largest number of sessions.
+        locked: those that wait for a row lock.
+        opened, active: those that have connected, or done anything, since the previous sample.
+        writing: the active ones whose last statement may have written or committed.
+        committed: those of them that are idle again.
+        has_write: whether any session is known to write.
     """
 
-    lock_waits: list[int] = field(default_factory=list)
-    most: int = 0
+    client: Client
+    connections: int
+    busy: int = 0
+    locked: int = 0
+    opened: int = 0
+    active: int = 0
+    writing: int = 0
+    committed: int = 0
+    has_write: bool = False
+
+
+class Counters(NamedTuple):
+    """The IDs of transactions and savepoints that wrote, and all commits, also of mere reads."""
+
+    transaction_ids: int
+    commits: int
+
+
+class Listing(NamedTuple):
+    """A setting that waits for k of these followers: the fastest, or else the first."""
+
+    k: int
+    names: tuple[str, ...]
+    is_by_priority: bool = False
+
+
+class Selection(NamedTuple):
+    """The settings to estimate. Listings have the names of `Observer.standbys`.
+
+    Attributes:
+        proposed: for each k from 1, the setting that a memo would make or keep.
+        current: the setting in force; None if commits wait for no follower.
+        counted: the followers that a sweep would count toward k, by their own names.
+        notes: sentences on the followers that do not count.
+    """
+
+    proposed: Sequence[Listing]
+    current: Listing | None = None
+    counted: tuple[str, ...] = ()
+    notes: Sequence[str] = ()
 
 
 class ReplicationState(Protocol):
@@ -74,8 +120,9 @@ class Observer(Protocol):
     def standbys(self) -> dict[int, str]:
         """Return the followers' names, by a number that changes if a follower reconnects."""
 
-    def next_transaction(self) -> int:
-        """Return a number that grows by one with each transaction that writes."""
+    def selection(self) -> Selection: ...
+
+    def counters(self) -> Counters: ...
 
     def watch(self, ack: str, duration_s: float) -> Iterator[NDArray[np.float64]]:
         """Yield samples for this long, about one per millisecond and follower.
@@ -83,6 +130,9 @@ class Observer(Protocol):
         A row has the follower's number, and the five values that `estimate.results.waits` takes.
         """
 
-    def sampling_sessions(self) -> AbstractContextManager[Sessions]: ...
+    def sampling_sessions(
+        self, add: Callable[[int, Sequence[SessionGroup]], None]
+    ) -> AbstractContextManager[None]:
+        """Call ``add`` with each sample, and the number of transaction IDs since the last one."""
 
     def stop(self) -> None: ...

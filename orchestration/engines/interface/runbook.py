@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from importlib import import_module
 
 from orchestration.analysis.guarantees import Layout, guarantees
-from orchestration.engines.interface.engine import Engine, Manual
+from orchestration.engines.interface.engine import OWN_RULE, Engine, Manual
 from orchestration.engines.interface.managers import MANAGERS, Manager
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.text import count, plural, series
@@ -43,6 +43,7 @@ class Policy:
         settings: the values of ``--set``.
         names: the names of the servers, if known.
         has_real_names: whether the names are those of the user's own servers.
+        has_chosen_names: whether the user selected them with ``--replica``.
         left_out: other followers, which were not measured but can acknowledge writes.
         zones: the zone of each server by name, the current leader first; empty if none are known.
         is_existing: whether it is for the user's own cluster.
@@ -59,6 +60,7 @@ class Policy:
     settings: Mapping[str, str] = field(default_factory=dict)
     names: tuple[str, ...] = ()
     has_real_names: bool = False
+    has_chosen_names: bool = False
     left_out: tuple[str, ...] = ()
     zones: Mapping[str, str] = field(default_factory=dict)
     is_existing: bool = False
@@ -171,6 +173,9 @@ class Runbook:
         title: the recommendation in the engine's words, without k or a period: "Send `WAIT 1`". It
             begins with "Keep" if the setting is in force.
         now: a sentence on the setting that was last seen; empty if none was.
+        configured_k: the k of that setting, if `Revealed.quorum` need not show it.
+        candidates: among how many followers the setting takes the fastest k; None if among all.
+        safe_failover: sentences on what a failover must do to lose no acknowledged write.
         configuration: the steps from that state to the policy; none if it is in force.
         rollback: the steps back to the state that was seen before the policy was applied.
         emergency: the steps that let blocked writes continue.
@@ -188,6 +193,9 @@ class Runbook:
 
     title: str = ""
     now: str = ""
+    configured_k: int | None = None
+    candidates: int | None = None
+    safe_failover: str = ""
     configuration: tuple[Step, ...]
     verification: tuple[Step, ...] = ()
     failover: tuple[Step, ...] = ()
@@ -231,7 +239,7 @@ def left_out_clause(policy: Policy) -> str:
 def if_too_few(policy: Policy) -> str:
     """Return the clause that begins `Runbook.too_few`: "If fewer than 2 standbys are reachable"."""
     noun = policy.engine.follower_noun
-    if policy.wait.among:
+    if policy.wait.among or (policy.left_out and policy.engine.takes_names):
         noun = f"listed {noun}"
     if policy.k <= 1:
         return f"If no {noun} is reachable"
@@ -240,17 +248,36 @@ def if_too_few(policy: Policy) -> str:
 
 def reach_followers(policy: Policy) -> str:
     """Return the sentence on how many followers a failover without data loss needs."""
-    noun, wait = policy.engine.follower_noun, policy.wait
     if not policy.k:
+        noun = policy.engine.follower_noun
         return f"With k=0, no {noun} is guaranteed to have every acknowledged write."
+    return f"A failover without data loss must reach {_followers_to_reach(policy)}."
+
+
+def _followers_to_reach(policy: Policy) -> str:
+    noun = policy.engine.follower_noun
+    if policy.left_out and policy.engine.takes_names:
+        noun = f"listed {noun}"
+    else:  # any follower can acknowledge a write
+        policy = replace(policy, followers=policy.followers + len(policy.left_out))
     needed, candidates = policy.needed_for_failover, policy.candidates
-    which = f"At least {needed} of the {candidates} {plural(noun)}"
+    which = f"{needed} of the {candidates} {plural(noun)}"
     if needed == candidates:
-        which = {1: f"The {noun}", 2: f"Both {plural(noun)}"}.get(
-            needed, f"All {needed} {plural(noun)}"
-        )
-    where = f" outside the {policy.engine.leader_noun}'s zone" if wait.among else ""
-    return f"{which}{where} must be reachable for a failover without data loss."
+        few = {1: f"the {noun}", 2: f"both {plural(noun)}"}
+        which = few.get(needed, f"all {needed} {plural(noun)}")
+    where = f" outside the {policy.engine.leader_noun}'s zone" if policy.wait.among else ""
+    return which + where
+
+
+def safe_failover(policy: Policy) -> str:
+    """Return "" for an engine whose own election sees to that."""
+    if OWN_RULE in policy.engine.promotes:
+        return ""
+    has_choice = policy.needed_for_failover > 1 or (
+        policy.left_out and not policy.engine.takes_names
+    )
+    which = "the most up-to-date one" if has_choice else "it"
+    return f"{reach_followers(policy).removesuffix('.')}, and promote {which}."
 
 
 def runbook_of(policy: Policy) -> Runbook:
@@ -261,6 +288,7 @@ def runbook_of(policy: Policy) -> Runbook:
             too_few=runbook.too_few or f"{if_too_few(policy)}, {policy.engine.manual.too_few}.",
             after_failover=runbook.after_failover or _after_failover(policy),
             emergency=runbook.emergency or (_way_out(policy),),
+            safe_failover=runbook.safe_failover or safe_failover(policy),
         )
     return _under_manager(runbook, policy, policy.manager) if policy.manager else runbook
 
@@ -324,6 +352,7 @@ def _under_manager(of_engine: Runbook, policy: Policy, manager: Manager) -> Runb
         runbook,
         too_few=f"{of_engine.too_few} {manager.difference}",
         after_failover=_after_failover(policy),
+        safe_failover=f"{of_engine.safe_failover} {manager.on_failover}".strip(),
         emergency=(Step(f"{manager.to_stop_waiting} {unprotected}"),),
     )
 

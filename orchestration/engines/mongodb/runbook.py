@@ -35,6 +35,7 @@ def runbook(policy: Policy) -> Runbook:
     # Only the runs' addresses are known, so the change is never taken to be in force.
     options = _options(policy)
     setting = f"`w={options['w']}`"
+    seen_w = policy.now.settings.get(W, "")
     change = Step(
         "Save the application's connection string. Then set these options in it, unless it has "
         "them already. A write concern in the application's code overrides them.",
@@ -53,6 +54,7 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         title=f"Use {setting}",
         now=_now(policy),
+        configured_k=max(int(seen_w) - 1, 0) if seen_w.isdecimal() else None,
         configuration=(change,),
         verification=tuple(_verification(policy)),
         rollback=(_undo(policy),),

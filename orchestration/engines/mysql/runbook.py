@@ -66,6 +66,7 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         title=_title(policy),
         now=_now(policy, dialect),
+        configured_k=configured_k(current_settings) if current_settings else None,
         configuration=() if _is_in_force(policy) else tuple(_change(policy, dialect)),
         verification=() if policy.manager else _verification(policy, dialect),
         rollback=tuple(_undo(policy, dialect)),

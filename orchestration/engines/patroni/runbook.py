@@ -59,6 +59,7 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         title=change.title,
         now=change.describe_now(),
+        candidates=change.candidates,
         configuration=() if change.is_in_force else (_save(policy), _apply(change)),
         verification=tuple(_verification(change)),
         rollback=(_restore(change),) if change.has_undo else (),

@@ -1,7 +1,7 @@
 """Compares a policy with what a PostgreSQL primary revealed, whatever manages it; pure."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from orchestration.engines.interface.runbook import Policy, replication_of
 from orchestration.engines.postgres.revealed import Reading
@@ -10,6 +10,7 @@ from orchestration.engines.postgres.syntax import (
     WITHOUT_WAIT,
     is_listed,
     literal,
+    standbys_to_list,
     sufficient_levels,
 )
 from orchestration.text import count, series
@@ -28,6 +29,24 @@ class Change:
 
     policy: Policy
     readings: Sequence[Reading]
+
+    @classmethod
+    def by_owner(cls, policy: Policy) -> "Change":
+        """Narrow the policy to the standbys that the setting is to list."""
+        readings = [*map(Reading.of, policy.readings)]
+        seen = _with_every_standby(policy, readings)
+        counted = policy.names if policy.has_real_names else seen.standbys
+        listed = standbys_to_list(
+            policy.k,
+            seen.standby_names or "",
+            seen.standbys,
+            counted,
+            is_chosen=policy.has_chosen_names,
+        )
+        left_out = tuple(name for name in seen.standbys if name not in listed)
+        if policy.k and not policy.zones and (left_out or len(listed) > policy.followers):
+            policy = replace(policy, followers=len(listed), names=(*listed,), left_out=left_out)
+        return cls(policy, readings)
 
     @classmethod
     def under_manager(cls, policy: Policy) -> "Change":
@@ -74,10 +93,20 @@ class Change:
         ]
 
     @property
+    def candidates(self) -> int:
+        if self.is_in_force and self.now.is_by_priority:
+            return self.policy.k
+        return self.policy.followers - len(self.unlisted)
+
+    @property
     def title(self) -> str:
+        policy, verb = self.policy, "Keep" if self.is_in_force else "Use"
         if self.unlisted:
             return f"Keep synchronous replication to {count(self.policy.k, 'standby')}"
-        return f"{'Keep' if self.is_in_force else 'Use'} {replication_of(self.policy)}"
+        if policy.k and policy.left_out:
+            some = f"{policy.k} of " if policy.k < policy.followers else ""
+            return f"{verb} synchronous replication to {some}{series(map(_code, policy.names))}"
+        return f"{verb} {replication_of(policy)}"
 
     def describe_now(self) -> str:
         """Use the very last reading, because under a manager each failover changes the names."""
@@ -114,19 +143,42 @@ class Change:
                 f"{series(map(_code, others))} can acknowledge commits, but cannot be promoted. "
                 f"List only standbys in `{STANDBY_NAMES}`."
             )
-        if self.is_in_force and now.is_by_priority and self._assumes_fastest():
-            yield "Commits wait for particular standbys, which can cost more than the fastest ones."
+        elif self.is_in_force and now.logical_slots and self._is_listed("*"):
+            yield (
+                f"`*` also matches the subscriber of the logical slot {_code(now.logical_slots)}, "
+                "which can then acknowledge commits alone. List the standbys by name."
+            )
+        yield from self._list_cautions()
+
+    def _list_cautions(self) -> Iterator[str]:
+        """Yield how a change lets standbys count that the owner or the runs left out."""
+        policy, now = self.policy, self.now
+        if self.is_in_force:
+            return
+        standbys = [name for name in now.standbys if name not in policy.left_out]
+        if policy.manager or policy.engine.agent_of:
+            seen = _with_every_standby(policy, self.readings).standbys
+            excluded = [name for name in seen if name not in policy.names]
+            if policy.has_real_names and excluded:
+                yield (
+                    f"The cost is that without {series(map(_code, excluded))}, which these steps "
+                    "do not exclude. Do that in the manager's settings."
+                )
+        elif (
+            now.k
+            and len(new := [name for name in standbys if not self._is_listed(name)]) >= policy.k
+        ):
+            yield (
+                f"{series(map(_code, new))} will suffice for a commit, which then waits for none "
+                "of the standbys that are listed today."
+            )
 
     def unlisted_cautions(self) -> Iterator[str]:
         if self.unlisted:
             yield (
                 f"`{STANDBY_NAMES}` leaves out {series(map(_code, self.unlisted))}, so commits can "
-                "be slower and block sooner than this memo says, and a failover to an unlisted "
-                "standby can lose them."
+                "block sooner, and a failover to an unlisted standby can lose them."
             )
-
-    def _assumes_fastest(self) -> bool:
-        return not self.policy.is_by_priority and self.policy.followers > self.policy.k
 
     def _is_listed(self, name: str) -> bool:
         return is_listed(name, self.now.standby_names or "")
@@ -134,9 +186,25 @@ class Change:
     def _has_policy(self, reading: Reading) -> bool:
         if reading.k != self.policy.k:
             return False
+        setting = reading.standby_names or ""
+        if self.policy.has_chosen_names and any(
+            is_listed(name, setting) for name in self.policy.left_out
+        ):
+            return False
         if not reading.k or not reading.level:
             return True
         return reading.level in sufficient_levels(self.policy.ack)
+
+
+def _with_every_standby(policy: Policy, readings: Sequence[Reading]) -> Reading:
+    """Return the newest such reading, or an empty one. After a failover, a standby is missing."""
+    measured = set(policy.names if policy.has_real_names else ())
+    complete = [
+        reading
+        for reading in readings
+        if len(reading.standbys) >= policy.followers and measured <= {*reading.standbys}
+    ]
+    return complete[-1] if complete else Reading()
 
 
 def _describe(reading: Reading) -> str:

@@ -13,12 +13,19 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from msgspec.structs import replace
 
-from orchestration.engines.interface.observer import Sessions
-from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres
+from orchestration.engines.interface.observer import (
+    Client,
+    Counters,
+    Listing,
+    Selection,
+    SessionGroup,
+)
+from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres, Receiver
 from orchestration.engines.postgres.queries import error_of
+from orchestration.engines.postgres.syntax import listed_names, standbys_to_list
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
     from numpy.typing import NDArray
 
@@ -48,8 +55,9 @@ FROM (
 """
 # On a busy server a look takes several times `LOOK_S`.
 SHARE_OF_TIMEOUT = 0.2
-# Only transactions that write get an ID. xact_commit would also count those that only read.
-NEXT_TRANSACTION = "SELECT txid_snapshot_xmax(txid_current_snapshot())"
+COUNTERS = """
+SELECT txid_snapshot_xmax(txid_current_snapshot()), sum(xact_commit)::bigint FROM pg_stat_database
+"""
 OVERRIDES = """
 SELECT split_part(setting, '=', 2), rolname, datname
 FROM pg_db_role_setting CROSS JOIN unnest(setconfig) AS setting
@@ -64,9 +72,23 @@ WHERE name = 'synchronous_commit'
 WAITING_COMMITS = "SELECT pid, query_start FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 # A commit that is still waiting after this long counts as blocked.
 BLOCKED_S = 2.0
-SESSIONS = """
-SELECT count(*), count(*) FILTER (WHERE wait_event IN ('transactionid', 'tuple'))
-FROM pg_stat_activity WHERE backend_type = 'client backend'
+# After the time and the next transaction ID, the columns are those of `SessionGroup`. The text of
+# a statement can contain secrets, and stays on the server.
+SESSIONS = r"""
+SELECT extract(epoch FROM now())::float8, txid_snapshot_xmax(txid_current_snapshot()),
+  coalesce(usename, ''), coalesce(datname, ''), coalesce(host(client_addr), ''), application_name,
+  count(*), count(*) FILTER (WHERE state <> 'idle'),
+  count(*) FILTER (WHERE wait_event IN ('transactionid', 'tuple')),
+  count(*) FILTER (WHERE backend_start > since), count(*) FILTER (WHERE is_active),
+  count(*) FILTER (WHERE is_active AND (writes OR ends)),
+  count(*) FILTER (WHERE is_active AND state = 'idle' AND (writes OR ends)),
+  count(*) FILTER (WHERE is_active AND writes) > 0
+FROM pg_stat_activity, to_timestamp({since}) AS since, LATERAL (
+  SELECT greatest(state_change, xact_start) > since AS is_active,
+    backend_xid IS NOT NULL OR query ~* '^\s*(insert|update|delete|merge)\M' AS writes,
+    query ~* '^\s*(commit|end)\M' AS ends
+) AS signs
+WHERE backend_type = 'client backend' GROUP BY 3, 4, 5, 6
 """
 SAMPLE_S = 0.02
 
@@ -104,8 +126,38 @@ class WatchedPostgres(AttachedPostgres):
         times = Counter(names.values())  # a standby without a name of its own is a "walreceiver"
         return {pid: f"{name} {pid}" if times[name] > 1 else name for pid, name in names.items()}
 
-    def next_transaction(self) -> int:
-        return int(self._ask(self.leader_url, NEXT_TRANSACTION)[0][0])
+    def selection(self) -> Selection:
+        state, labels = self.replication(), self.standbys()
+        setting = state.synchronous_standby_names
+        standbys = [receiver for receiver in self.receivers() if receiver.pid in labels]
+        standbys.sort(key=lambda standby: _priority(standby, setting))
+        names = [standby.name for standby in standbys]
+        counted, is_chosen = self.counted() or names, bool(self.location.replica_names)
+
+        def listing(k: int, *, is_chosen: bool) -> Listing:
+            listed = standbys_to_list(k, setting, names, counted, is_chosen=is_chosen)
+            return Listing(k, tuple(labels[each.pid] for each in standbys if each.name in listed))
+
+        proposed = [listing(k, is_chosen=is_chosen) for k in range(1, len(names) + 1)]
+        current = None
+        if state.waits and state.k <= len(names):
+            in_force = listing(state.k, is_chosen=False)
+            current = in_force._replace(is_by_priority=state.is_by_priority)
+            proposed = [current if each == in_force else each for each in proposed]
+        notes = [
+            f"{replica.name} counts toward k only if the setting lists it already or too few "
+            f"others remain, because {replica.why_unfit}."
+            for replica in self.replicas()
+            if replica.name not in counted and not is_chosen
+        ]
+        if is_chosen and standbys_to_list(1, setting, names, counted, is_chosen=True) != counted:
+            notes.append(
+                "The list in force is used, because --replica names a standby that it leaves out."
+            )
+        return Selection(proposed, current, tuple(counted), notes)
+
+    def counters(self) -> Counters:
+        return Counters(*self._ask(self.leader_url, COUNTERS)[0])
 
     def watch(self, ack: str, duration_s: float) -> Iterator[NDArray[np.float64]]:
         """Rows of `LOOKS` for this long, query by query."""
@@ -120,24 +172,27 @@ class WatchedPostgres(AttachedPostgres):
             yield np.array([*self._stream(query)], dtype=float).reshape(-1, 6)
 
     @contextmanager
-    def sampling_sessions(self) -> Iterator[Sessions]:
+    def sampling_sessions(
+        self, add: Callable[[int, Sequence[SessionGroup]], None]
+    ) -> Iterator[None]:
         """Sample the sessions on a second connection for as long as the block lasts."""
-        sessions = Sessions()
         is_over = threading.Event()
         sampler = WatchedPostgres(self.engine, self.spec, self.context)
 
         def sample() -> None:
+            since, next_id = sampler._ask(self.leader_url, SESSIONS.format(since=0))[0][:2]
             while not is_over.wait(SAMPLE_S):
-                ((connected, waiting),) = sampler._ask(self.leader_url, SESSIONS)
-                sessions.lock_waits.append(waiting)
-                sessions.most = max(sessions.most, connected)
+                rows = sampler._ask(self.leader_url, SESSIONS.format(since=since))
+                groups = [SessionGroup(Client(*row[2:6]), *row[6:]) for row in rows]
+                add(rows[0][1] - next_id, groups)
+                since, next_id = rows[0][:2]
 
         try:
             with ThreadPoolExecutor(1) as pool:
                 # If it fails, at a connection limit for example, there are just no samples.
                 pool.submit(sample)
                 try:
-                    yield sessions
+                    yield
                 finally:
                     is_over.set()
         finally:
@@ -151,6 +206,12 @@ class WatchedPostgres(AttachedPostgres):
             yield from self._connections[self.leader_url].cursor().stream(query)
         except psycopg.Error as problem:
             raise error_of(self.leader_url, problem) from problem
+
+
+def _priority(standby: Receiver, setting: str) -> tuple[bool, int]:
+    """With FIRST, commits wait for the synchronous standbys, and then for the next in the list."""
+    listed = [name.lower() for name in (*listed_names(setting), standby.name)]
+    return standby.sync_state != "sync", listed.index(standby.name.lower())
 
 
 def _describe_override(level: str, role: str | None, database: str | None) -> str:

@@ -48,6 +48,10 @@ _SOURCE: Final = """
 SELECT coalesce(substring(sourcefile FROM '[^/]*$'), source) FROM pg_settings
 WHERE name = 'synchronous_standby_names'
 """
+_LOGICAL_SLOTS: Final = """
+SELECT string_agg(slot_name, ', ' ORDER BY slot_name) FROM pg_replication_slots
+WHERE slot_type = 'logical' HAVING count(*) > 0
+"""
 _EXEMPT: Final = """
 SELECT coalesce(string_agg(
   concat_ws(' in ', 'role ' || rolname, 'database ' || datname), ', ' ORDER BY rolname, datname
@@ -75,6 +79,7 @@ class Reading(NamedTuple):
     exempt: str = ""
     standbys: Sequence[str] = ()
     other_receivers: Sequence[str] = ()
+    logical_slots: str = ""
 
     @classmethod
     def of(cls, revealed: Revealed) -> "Reading":
@@ -91,6 +96,7 @@ class Reading(NamedTuple):
             exempt=settings.get("exempt", ""),
             standbys=listed_names(settings.get("standbys", "")),
             other_receivers=listed_names(settings.get("other_receivers", "")),
+            logical_slots=settings.get("logical_slots", ""),
         )
 
     @property
@@ -127,6 +133,8 @@ def reveal(first_row: Callable[[str], Sequence[object]], names: str, level: str)
         "standbys": standbys,
         "other_receivers": other_receivers,
     }
+    if slots := value_of(_LOGICAL_SLOTS):
+        settings["logical_slots"] = slots
     if service_named(manager):
         if names:  # any other standby is a read replica
             listed = [name for name in listed_names(standbys) if is_listed(name, names)]

@@ -9,10 +9,11 @@ from orchestration.engines.interface.runbook import (
     fence_old_leader,
     if_too_few,
     reach_followers,
+    safe_failover,
 )
 from orchestration.engines.postgres import checks
 from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
-from orchestration.engines.postgres.revealed import AUTO_FILE, Reading
+from orchestration.engines.postgres.revealed import AUTO_FILE
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
     SYNCHRONOUS_COMMIT,
@@ -42,10 +43,9 @@ def parameters(policy: Policy, server: str = "") -> dict[str, str]:
 
 
 def runbook(policy: Policy) -> Runbook:
-    if policy.manager:  # which may list only k of the standbys
-        change, listed = Change.under_manager(policy), policy.k
-    else:
-        change, listed = Change(policy, [*map(Reading.of, policy.readings)]), policy.candidates
+    change = Change.under_manager(policy) if policy.manager else Change.by_owner(policy)
+    policy = change.policy
+    listed = policy.k if policy.manager else policy.candidates  # a manager may list only k
     unblock = Step(
         "Run this on the primary as a superuser. Waiting commits complete, and commits are "
         "unprotected until you restore the value that it prints.",
@@ -55,6 +55,8 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         title=change.title,
         now=change.describe_now(),
+        candidates=change.candidates,
+        safe_failover=safe_failover(policy),
         configuration=() if change.is_in_force else tuple(_configuration(change)),
         verification=checks.verification(policy, listed),
         rollback=_rollback(change),
@@ -109,6 +111,8 @@ def _after_failover(change: Change) -> str:
         blocking = f"Commits block until the new primary has {count(policy.k, 'standby')}."
         return f"{blocking} {unread}" if change.is_in_force else blocking
     shortage = "Too few standbys remain, unless others cascade from the promoted one."
+    if policy.left_out:
+        shortage = "Too few listed standbys remain."
     weaker = f"continue at k={remaining}" if remaining else "continue unprotected"
     if change.is_in_force:
         return (
@@ -127,7 +131,10 @@ def _names(change: Change) -> tuple[str, ...]:
     standby_names = [name for reading in change.readings for name in reading.standbys]
     if not standby_names or policy.zones:
         return policy.names
-    has_others = policy.left_out or any(reading.other_receivers for reading in change.readings)
+    # The subscriber of a logical slot may be disconnected now, and would match when it returns.
+    has_others = policy.left_out or any(
+        reading.other_receivers or reading.logical_slots for reading in change.readings
+    )
     # With FIRST, the order of the names matters.
     if not has_others and policy.setting("synchronous_standbys") == "ANY":
         return _EVERY_RECEIVER

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.guarantees import QuorumSetting
-from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.syntax import (
@@ -158,12 +157,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         if hidden := POSTGRES.hidden_quorum(self.revealed):
             only = "These results apply only to its read replicas, for which commits do not wait."
             return [f"{hidden.describe('standby')} {only}"]
-        replicas = [standby.name for standby in self.standbys if standby.sync_state == "async"]
-        if replicas and service_named(self.revealed.manager):
-            included = f"These results include read replicas ({', '.join(replicas)})"
-            return [f"{included}, for which commits cannot wait. The real cost may be higher."]
-        note = "Commits currently wait for each standby whose state is sync, not for the fastest."
-        return [note] if self.waits and self.is_by_priority else []
+        return []
 
     def obstacle(self, leader_url: str) -> str:
         if self.is_blocked:

@@ -1,7 +1,7 @@
 """Reads and writes the values of the two settings that decide what a commit waits for; pure."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 STANDBY_NAMES = "synchronous_standby_names"
 # From the weakest level to the strongest.
@@ -56,6 +56,20 @@ def listed_names(setting: str) -> list[str]:
 def is_by_priority(setting: str) -> bool:
     """Whether commits wait for particular standbys, and not for the fastest."""
     return quorum_of(setting) > 0 and not re.match(r"\s*ANY\s+\d", setting, re.IGNORECASE)
+
+
+def standbys_to_list(
+    k: int, setting: str, standbys: Sequence[str], counted: Sequence[str], *, is_chosen: bool
+) -> Sequence[str]:
+    """Return the standbys to wait for at k, given the setting in force.
+
+    An owner who leaves a standby out may know that it can fail with the primary. So that list stays
+    if it is long enough. If the user has chosen the ``counted`` standbys, they can shorten it.
+    """
+    listed = [name for name in standbys if is_listed(name, setting)]
+    if is_chosen and len(counted) >= k and {*counted} <= {*listed}:
+        return counted
+    return next((names for names in (listed, counted) if len(names) >= k), standbys)
 
 
 def is_listed(name: str, setting: str) -> bool:

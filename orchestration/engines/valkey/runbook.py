@@ -1,7 +1,6 @@
 """Valkey and Redis: clients wait for replicas with WAIT or WAITAOF."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from orchestration.engines.interface.address import with_parameters
 from orchestration.engines.interface.runbook import (
@@ -36,6 +35,7 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         title=f"Send `{_wait(policy, policy.k)}`" if policy.k else "Use asynchronous replication",
         now=_now(policy),
+        configured_k=_configured_k(policy),
         configuration=tuple(_change(policy)),
         verification=tuple(_verification(policy)),
         rollback=tuple(_undo(policy)),
@@ -94,6 +94,11 @@ def _now(policy: Policy) -> str:
         f"The address that you last tested asks for {command}. Quorumeter cannot see what the "
         "application sends."
     )
+
+
+def _configured_k(policy: Policy) -> int | None:
+    command = policy.now.settings.get(WAIT)
+    return None if command is None else int(command.rpartition(" ")[2] or 0)
 
 
 def _change(policy: Policy) -> Iterator[Step]:
@@ -192,7 +197,7 @@ def _conditions(policy: Policy) -> Iterator[str]:
 
 
 def _failover(policy: Policy) -> tuple[Step, ...]:
-    reachable = reach_followers(replace(policy, followers=_all_replicas(policy)))
+    reachable = reach_followers(policy)
     if _has_sentinel(policy):
         return (Step(f"Sentinel promotes a replica, and points the others at it. {reachable}"),)
     return (

@@ -89,20 +89,24 @@ def _local(engine, followers, folder):
     )
 
 
+def paste_on(servers):
+    def paste(block):
+        indexes = range(len(servers.nodes))
+        if not re.search("every server|primary and on every", block.instruction):
+            indexes = indexes[1:] if "every standby" in block.instruction else [0]
+        for index in indexes:
+            servers.sql(index, block.code)
+
+    return paste
+
+
 @contextmanager
 def postgres(engine, manager, followers, folder):
     names = [f"{PREFIXES.get(manager, 'db')}{index}" for index in range(followers + 1)]
     with stock_servers(engine, folder, followers, name_of=names.__getitem__) as servers:
         servers.sql(0, "DROP SCHEMA quorumeter CASCADE;")
         if not manager:
-
-            def paste(block):
-                is_on_all = re.search("every server|primary and on every", block.instruction)
-                indexes = range(1, followers + 1) if "every standby" in block.instruction else [0]
-                for index in range(followers + 1) if is_on_all else indexes:
-                    servers.sql(index, block.code)
-
-            yield Site(servers.url(0), paste, servers=servers)
+            yield Site(servers.url(0), paste_on(servers), servers=servers)
             return
         servers.sql(0, f"CREATE ROLE app LOGIN PASSWORD '{SECRET}' IN ROLE pg_monitor;")
         servers.sql(0, "ALTER DATABASE postgres OWNER TO app;")

@@ -180,10 +180,11 @@ CLASSES = {
 
 
 @contextmanager
-def stock_servers(engine, folder, followers=2, **attributes):
+def stock_servers(engine, folder, followers=2, links=(), **attributes):
     spec, context = described(
         engine,
         followers=followers,
+        links=links,
         log_dir=folder / "nodes",
         data_dir=folder / "data",
         ack="fsync",

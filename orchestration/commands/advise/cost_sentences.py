@@ -1,0 +1,166 @@
+"""The memo's lines on what a write quorum costs, and on what the runs cannot show about that."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from orchestration.analysis.stats import effect_of
+from orchestration.commands.advise import load
+from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
+from orchestration.commands.advise.facts import facts_of
+from orchestration.commands.advise.policy import (
+    is_measured_differently,
+    option_with_same_cost,
+    policy_of,
+    surplus_candidates,
+)
+from orchestration.commands.advise.reasons import latency_in_words
+from orchestration.commands.advise.summary import Advice, Option
+from orchestration.commands.estimate import sentences as of_estimate
+from orchestration.engines.interface.runbook import runbook_of
+from orchestration.findings.figure import Figure
+from orchestration.findings.wording import percent_change
+from orchestration.report import capacity
+from orchestration.report.document import Passage
+from orchestration.report.markup import code
+from orchestration.runs.engines import recorded_engine
+from orchestration.text import estimated, exact, latency_decimals, ms, shortened
+
+UNKNOWN_COST: Final = (
+    "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
+)
+
+
+def cost(option: Option, advice: Advice) -> Iterator[str]:
+    if _is_kept(option, advice):
+        yield "Unchanged."
+    same_cost = option_with_same_cost(option, advice)
+    added = main_cost(same_cost, advice).added if same_cost else None
+    if same_cost and added and is_cost_known(option, advice):
+        text = _added_latency(option, same_cost, added, advice)
+        setting = recorded_engine(option.engine).client_setting(same_cost.k, same_cost.ack or "")
+        if setting and is_measured_differently(option, advice):
+            text += f" with {code(setting)}"
+        yield f"{text}." if same_cost is option else f"{text}, as at k={same_cost.k}."
+        yield from _todays_cost(option, advice)
+        yield from _slower_commits(same_cost, added, advice)
+    else:
+        yield UNKNOWN_COST
+        mean = facts_of(option, advice).latencies.get("mean")
+        if same_cost and same_cost.load and mean:
+            rate = load.load_in_words(same_cost, advice.workloads)
+            yield f"At {rate}, the mean latency was {latency_in_words(mean, option, advice)}."
+    swept = same_cost.latency if same_cost else None
+    if swept and (change := swept.throughput) and not load.is_paced(swept):
+        percent = percent_change(change)[0]
+        unclear = {
+            "none": "is unchanged",
+            "noisy": "is inconclusive",
+            "untested": f"{percent} in a single trial",
+        }
+        yield f"Throughput {unclear.get(effect_of(change.ci95), percent)}."
+
+
+def _is_kept(option: Option, advice: Advice) -> bool:
+    return not runbook_of(policy_of(option, advice)).configuration
+
+
+def _added_latency(option: Option, measured: Option, added: Figure, advice: Advice) -> str:
+    """Return a known cost, without a period. Any other load than the user's gives a lower bound."""
+    bound = "About" if surplus_candidates(option, advice) else "At least"
+    if measured.latency is None:
+        return f"{bound} {ms(added.value, sign=True)} for each commit (median, from live traffic)"
+    amount, request = _in_ms(added, sign=True), advice.requests.get(measured.engine)
+    if measured.load:
+        text = f"Median latency {amount}"
+        if request:
+            text = f"{code(shortened(request))} {amount} on average"
+        if total := main_cost(measured, advice).total:
+            text += f" ({_in_ms(total)} in total)"
+    elif request:
+        text = f"{bound} {amount} for {code(shortened(request))} (mean)"
+    else:
+        text = f"{bound} {amount} per write (median)"
+    if rate := load.load_in_words(measured, advice.workloads):
+        text += f" at {rate}"
+    text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
+    if base_k := min(each.k for each in advice.options_of(measured.engine) if each.latency):
+        text += f" compared with k={base_k}"
+    return text
+
+
+def _in_ms(figure: Figure, *, sign: bool = False) -> str:
+    return f"{figure.text(latency_decimals([figure.value]), sign=sign)} ms"
+
+
+def _todays_cost(option: Option, advice: Advice) -> Iterator[str]:
+    for today in advice.options_of(option.engine):
+        if 0 < today.k == advice.in_force.get(option.engine) != option.k:
+            measured = option_with_same_cost(today, advice)
+            if measured and (added := main_cost(measured, advice).added):
+                yield f"Today's k={today.k} costs {_in_ms(added, sign=True)}."
+
+
+def _slower_commits(measured: Option, added: Figure, advice: Advice) -> Iterator[str]:
+    """Without its fastest follower, a write waits for no longer than it does now for one more."""
+    if estimate := measured.estimated:
+        yield from of_estimate.slower_commits(estimate.wait_ms, estimate.consequences)
+        if estimate.consequences.among:  # it has measured that case itself
+            return
+    if measured.engine in advice.equal_links:
+        return
+    without = f"If the fastest {recorded_engine(measured.engine).follower_noun} fails"
+    for higher in advice.options_of(measured.engine):
+        if higher.k == measured.k + 1 and (slower := main_cost(higher, advice)).added:
+            if slower.is_overloaded:
+                yield f"{without}, it can be overloaded, as k={higher.k} was."
+            elif capacity.is_much_slower(slower.added.bounds.least, added.value):
+                yield f"{without}, it can reach {_in_ms(slower.added, sign=True)}."
+
+
+def _is_capacity_measured(option: Option, advice: Advice) -> bool:
+    measured = option_with_same_cost(option, advice)
+    workload = advice.workloads.get(option.engine)
+    is_own = workload is not None and not workload.is_built_in
+    return is_own and measured is not None and bool(measured.load or measured.sustained)
+
+
+def unmeasured_capacity(option: Option, advice: Advice) -> Iterator[str]:
+    measured = option_with_same_cost(option, advice)
+    if not measured or not measured.has_cost or _is_capacity_measured(option, advice):
+        return
+    yield capacity.not_measured(recorded_engine(option.engine), _manager(option, advice))
+    if estimate := measured.estimated:
+        if rate := advice.conditions.writes_per_s:
+            seen = estimate.commits_per_s
+            of_load = f" at {estimated(seen)} commits/s" if seen else ""
+            yield f"An estimate{of_load} cannot show that {exact(rate)} writes/s are sustained."
+        yield from of_estimate.capacity(
+            estimate.wait_ms, estimate.consequences, estimate.commits_per_s
+        )
+
+
+def _manager(option: Option, advice: Advice) -> str:
+    cluster = advice.existing.get(option.engine)
+    return cluster.manager if cluster else ""
+
+
+def capacity_section(option: Option, advice: Advice) -> Iterator[Passage]:
+    """Yield the arithmetic for a synthetic sweep, and how to measure the application instead."""
+    if not option.k or _is_capacity_measured(option, advice):
+        return
+    engine = recorded_engine(option.engine)
+    sentences = ["A request waits once for each commit that it makes."]
+    measured = option_with_same_cost(option, advice)
+    added = cost_of(measured, "mean").added if measured and measured.latency else None
+    # The cost of a pgbench script includes its own waits for locks.
+    if added and added.is_valid and added.bounds.least > 0 and engine.name not in advice.workloads:
+        if (rate := advice.conditions.writes_per_s) and not advice.in_force.get(engine.name):
+            sentences.append(capacity.more_connections(rate, added.value))
+        sentences.append(capacity.commit_limit(added.value, has_row_locks=engine.has_row_locks))
+    sentences.append(
+        "To measure your application, run this on a staging system with the same network delays "
+        "and connection pool. FILE is a locustfile that has the application as its `host`, and N "
+        "is your peak rate in tasks per second. Then pass the sweep's folder to `advise`."
+    )
+    command = capacity.staging_command(engine, _manager(option, advice))
+    yield Passage(" ".join(sentences), command, "sh")

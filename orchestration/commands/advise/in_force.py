@@ -1,0 +1,55 @@
+"""Relates the advice to the write quorum that the user's cluster has today; pure."""
+
+from collections.abc import Sequence
+
+from orchestration.commands.advise.stored import Origin
+from orchestration.commands.advise.summary import MISSED, Advice, Option
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.runbook import Policy, runbook_of
+from orchestration.runs.engines import recorded_engine
+from orchestration.text import count
+
+
+def quorum_in_force(history: Sequence[Origin], followers: int) -> int | None:
+    """Return the k that the owner has chosen, as the newest runs saw it.
+
+    A failover or a missing follower can lower k for a while. So the highest k counts that was read
+    since the last run that began with every follower.
+    """
+    quorums: list[int] = []
+    for origin in sorted(history, key=lambda origin: origin.timestamp, reverse=True):
+        read = (_quorum_in(reading, origin.engine, followers) for reading in origin.readings)
+        quorums += [k for k in read if k is not None]
+        connected = origin.readings[0].followers
+        if quorums and (connected is None or connected >= followers):
+            break
+    return max(quorums, default=None)
+
+
+def _quorum_in(reading: Revealed, engine_name: str, followers: int) -> int | None:
+    engine = recorded_engine(engine_name)
+    policy = Policy(
+        engine=engine, k=1, followers=followers, ack=next(iter(engine.acks)), readings=(reading,)
+    )
+    configured = runbook_of(policy).configured_k
+    return reading.quorum if configured is None else configured
+
+
+def least_quorum(options: Sequence[Option], advice: Advice) -> int:
+    """Only a requirement or a measured overload permits a lower k than is in force."""
+    for option in options:
+        if option.k == advice.in_force.get(option.engine):
+            return 0 if advice.conditions.requirements or option.sustains == MISSED else option.k
+    return 0
+
+
+def given_up(option: Option, advice: Advice) -> str:
+    """Return what a lower k than today's no longer survives, or ""."""
+    today = advice.in_force.get(option.engine, 0)
+    if option.k >= today:
+        return ""
+    engine = recorded_engine(option.engine)
+    failure = f"the {engine.leader_noun} fails"
+    if option.k:
+        failure += f" together with {count(option.k, engine.follower_noun)}"
+    return f"k={option.k} is weaker than today's k={today}: writes can be lost if {failure}."

@@ -1,0 +1,158 @@
+"""How often a primary's clients commit, and how many connections a longer wait would occupy; pure.
+
+No counter of the server has the commits that would wait. Transaction IDs also count savepoints, and
+its statistics also count transactions that only read. Flushes and samples miss commits instead.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+
+from orchestration.engines.interface.observer import Client, Counters, SessionGroup
+
+# With fewer IDs per commit that was seen, the IDs are the better count.
+IDS_WITH_SAVEPOINTS: Final = 1.3
+# Up to this rate, few commits share both a flush and a sample of their session.
+COUNTABLE_PER_S: Final = 200
+# A client that connects more often than this has no fixed pool.
+ON_DEMAND_PER_S: Final = 1.0
+# Connections that are busy for other reasons are no cost of the wait.
+LEAST_ADDED_SHARE: Final = 0.05
+
+
+class Pool(msgspec.Struct, frozen=True, kw_only=True):
+    """The connections of one client.
+
+    Attributes:
+        role, database, application: what its sessions have in common, besides their host.
+        connections: the largest number that was open at once.
+        busy: the mean number that was in use.
+        commits_per_s: its share of the server's commits, from samples of its sessions.
+    """
+
+    role: str
+    database: str
+    application: str
+    connections: int
+    busy: float
+    commits_per_s: float
+
+    def needed(self, added_s: float) -> float:
+        """Return how many connections are in use if each commit takes longer (Little's law)."""
+        return self.busy + self.commits_per_s * added_s
+
+
+def fullest(pools: Iterable[Pool], added_s: float) -> Pool | None:
+    affected = [
+        pool
+        for pool in pools
+        if pool.commits_per_s * added_s >= LEAST_ADDED_SHARE * pool.connections
+    ]
+    return max(affected, key=lambda pool: pool.needed(added_s) / pool.connections, default=None)
+
+
+@dataclass
+class _Tally:
+    """One client over all samples. ``further_ids`` are savepoints, or commits that were missed."""
+
+    connections: int = 0
+    busy: int = 0
+    opened: int = 0
+    commits: float = 0.0
+    further_ids: float = 0.0
+    has_written: bool = False
+
+
+@dataclass
+class Sessions:
+    """The totals of all samples of the client sessions."""
+
+    samples: int = 0
+    most: int = 0
+    _with_lock_wait: int = 0
+    _ids: int = 0
+    _clients: defaultdict[Client, _Tally] = field(default_factory=lambda: defaultdict(_Tally))
+    _most_by_role: defaultdict[Client, int] = field(default_factory=lambda: defaultdict(int))
+
+    def add(self, new_ids: int, groups: Sequence[SessionGroup]) -> None:
+        """Add a sample, with the number of transaction IDs since the previous one."""
+        self.samples += 1
+        self._with_lock_wait += any(group.locked for group in groups)
+        self.most = max(self.most, sum(group.connections for group in groups))
+        self._ids += new_ids
+        by_role: defaultdict[Client, int] = defaultdict(int)
+        for group in groups:
+            tally = self._clients[group.client]
+            tally.connections = max(tally.connections, group.connections)
+            tally.busy += group.busy
+            tally.opened += group.opened
+            tally.has_written |= group.has_write
+            by_role[group.client._replace(application="")] += group.connections
+        for role, connections in by_role.items():
+            self._most_by_role[role] = max(self._most_by_role[role], connections)
+        self._attribute(new_ids, [group for group in groups if group.active])
+
+    def _attribute(self, new_ids: int, active: list[SessionGroup]) -> None:
+        # A transaction that only reads can end with COMMIT too.
+        writers = [group for group in active if self._clients[group.client].has_written]
+        finished = sum(group.committed for group in writers)
+        commits = min(finished, new_ids)
+        weights = [group.writing for group in writers]
+        if not any(weights):
+            weights = [group.active for group in writers]
+        for group, weight in zip(writers, weights, strict=True):
+            tally = self._clients[group.client]
+            tally.commits += commits * group.committed / max(finished, 1)
+            tally.further_ids += (new_ids - commits) * weight / sum(weights)
+
+    @property
+    def lock_wait_share(self) -> float | None:
+        return self._with_lock_wait / self.samples if self.samples else None
+
+    @property
+    def seen_commits(self) -> float:
+        return sum(tally.commits for tally in self._clients.values())
+
+    def commits(self, grown: Counters, flushes: float, duration_s: float) -> float:
+        """Return about how many transactions wrote and committed."""
+        seen = max(flushes, self.seen_commits)
+        if grown.transaction_ids < IDS_WITH_SAVEPOINTS * seen:
+            return grown.transaction_ids
+        if seen < COUNTABLE_PER_S * duration_s:
+            return seen
+        of_clients = grown.commits - self.samples
+        return max(seen, min(grown.transaction_ids, of_clients))
+
+    def pools(self, commits: float, duration_s: float) -> list[Pool]:
+        """Return one pool per application, and one for all of a role's, which a pooler shares."""
+        missed_per_id = (commits - self.seen_commits) / max(self._ids - self.seen_commits, 1.0)
+        candidates = [
+            (client, tally.connections, [tally]) for client, tally in self._clients.items()
+        ]
+        for role, connections in self._most_by_role.items():
+            tallies = [
+                tally
+                for client, tally in self._clients.items()
+                if client._replace(application="") == role
+            ]
+            if len(tallies) > 1:
+                candidates.append((role, connections, tallies))
+        pools = []
+        for client, connections, tallies in candidates:
+            own = sum(tally.commits + missed_per_id * tally.further_ids for tally in tallies)
+            reopened = sum(tally.opened for tally in tallies) - connections
+            if own > 0 and reopened < ON_DEMAND_PER_S * duration_s:
+                pools.append(
+                    Pool(
+                        role=client.role,
+                        database=client.database,
+                        application=client.application,
+                        connections=connections,
+                        busy=sum(tally.busy for tally in tallies) / self.samples,
+                        commits_per_s=own / duration_s,
+                    )
+                )
+        return pools

@@ -1,0 +1,58 @@
+"""What an estimate shows about one k, in the words of both its report and the memo; pure."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.estimate.results import Consequences, Demand
+from orchestration.report.capacity import commit_limit, is_much_slower, more_connections
+from orchestration.report.markup import code
+from orchestration.text import count, estimated, ms, seconds, shortened
+
+# A wait is a stall if it is this many times the median, and this much longer.
+STALL_RATIO: Final = 3
+STALL_MS: Final = 100
+# With random arrivals, requests queue for a connection well before all are busy on average.
+TIGHT_SHARE: Final = 2 / 3
+
+
+def shortage(k: int, demand: Demand | None) -> str:
+    """Return the sentences for a headline, or ""."""
+    if demand is None or not demand.is_short:
+        return ""
+    return (
+        f"At k={k}, {_client(demand)} would need {demand.needed:,.1f} connections for its "
+        f"{estimated(demand.pool.commits_per_s)} commits/s, but has "
+        f"{demand.pool.connections:,} open. Unless it can use more, it will fall behind."
+    )
+
+
+def _client(demand: Demand) -> str:
+    pool = demand.pool
+    role = f"role {code(shortened(pool.role))}"
+    return f"{code(shortened(pool.application))} ({role})" if pool.application else role
+
+
+def slower_commits(wait_ms: dict[str, float | None], effects: Consequences) -> Iterator[str]:
+    """Yield when commits would wait much longer than the median."""
+    median, mean, longest = (wait_ms[name] or 0.0 for name in ("p50", "mean", "max"))
+    if longest > max(STALL_RATIO * median, median + STALL_MS):
+        yield f"With stalls of up to {seconds(longest / MS_PER_S)}, the mean was {ms(mean)}."
+    if effects.without_fastest_ms and is_much_slower(effects.without_fastest_ms, median):
+        yield f"If {code(effects.fastest)} fails, it is at least {ms(effects.without_fastest_ms)}."
+
+
+def capacity(
+    wait_ms: dict[str, float | None], effects: Consequences, commits_per_s: float | None
+) -> Iterator[str]:
+    if commits_per_s and effects.added_ms:
+        yield more_connections(commits_per_s, effects.added_ms)
+    demand = effects.demand
+    if demand and not demand.is_short and demand.needed > TIGHT_SHARE * demand.pool.connections:
+        yield (
+            f"Requests may queue, because {_client(demand)} would use {demand.needed:,.1f} of its "
+            f"{count(demand.pool.connections, 'connection')}."
+        )
+    if mean_ms := wait_ms["mean"]:
+        yield commit_limit(mean_ms, has_row_locks=True)
+        yield "All commits with NOTIFY share one such limit."
