@@ -14,6 +14,7 @@ from orchestration.commands.advise.in_force import least_quorum
 from orchestration.commands.advise.next_command import option_to_drill
 from orchestration.commands.advise.policy import (
     is_measured_differently,
+    option_with_same_cost,
     policy_of,
     surplus_candidates,
 )
@@ -51,12 +52,13 @@ def document(advice: Advice, footnote: str) -> Document:
     evidence, *further = tables(advice)
     runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
     marks = cautions_of([main_cost(option, advice) for option in advice.options])
-    # That table would only repeat the estimate's own.
-    has_only_estimate = len(advice.runs) == 1 and any(each.estimated for each in advice.options)
-    if has_only_estimate:
-        caption = " ".join(map(str, marks))
-        further.insert(0, replace(evidence, heading="Cost at each k", caption=caption))
-        marks = []
+    below = []
+    # On the user's own cluster, the first screen is about one change, and not about every k.
+    if advice.existing and advice.chosen:
+        caption = " ".join(filter(None, [evidence.caption, *map(str, marks)]))
+        below = [replace(evidence, heading="Results at each k", caption=caption)]
+        shown = (option_with_same_cost(option, advice) for option in advice.described_options)
+        marks = cautions_of([main_cost(each, advice) for each in shown if each and each.latency])
     return Document(
         name="advice",
         index_url="../index.html",
@@ -69,10 +71,11 @@ def document(advice: Advice, footnote: str) -> Document:
             draw=lambda: draw_frontier(advice, footnote),
             is_empty=all(option.hidden for option in advice.options),
         ),
-        table=None if has_only_estimate else evidence,
+        table=None if below else evidence,
         warnings=[*dict.fromkeys([*marks, *_warnings(advice)])],
         next_command=_drill_command(advice),
         blocks=[
+            *below,
             *(section for shown, _ in memos for section in shown if section.passages),
             *(
                 drills.table(

@@ -125,18 +125,20 @@ def _evidence(advice: Advice) -> Table:
     options = advice.options
     costs = [main_cost(option, advice) for option in options]
     downtimes = [of_quantity(option.drilled, DOWNTIME) for option in options]
+    # Two short columns leave room for a heading of one line.
+    space = "\n" if advice.existing or advice.workloads or advice.has_several_engines else " "
     columns = [
-        added_column(f"ms added to\n{literal(metric_of(advice))}", costs),
+        added_column(f"ms added to{space}{literal(metric_of(advice))}", costs),
         Column("writes lost\nin drills", [*map(_lost_in_drills, options)]),
         Column("longest\ndowntime", [*map(drills.longest_downtime, downtimes)], rank=2),
     ]
     caption = MARGIN if any(cost.added and cost.added.ci95 for cost in costs) else ""
     if any(option.outcome for option in options):
-        heading = _chaos_heading("failovers with\ndata loss", advice)
+        heading = _chaos_heading(f"failovers with{space}data loss", advice)
         columns.append(Column(heading, [*map(losing_failovers, options)]))
     if advice.conditions.requirements or advice.rate_needed:
         answers = [ANSWERS[option.answer] for option in options]
-        columns.append(words("meets\nrequirements", answers, tones=TONES, rank=1))
+        columns.append(words(f"meets{space}requirements", answers, tones=TONES, rank=1))
     else:
         columns.append(_assessments(options))
     return Table(columns=_by_quorum(advice, columns), caption=caption, look="main")

@@ -251,7 +251,8 @@ def reach_followers(policy: Policy) -> str:
     if not policy.k:
         noun = policy.engine.follower_noun
         return f"With k=0, no {noun} is guaranteed to have every acknowledged write."
-    return f"A failover without data loss must reach {_followers_to_reach(policy)}."
+    which = _followers_to_reach(policy).capitalize()
+    return f"{which} must be reachable for a failover without data loss."
 
 
 def _followers_to_reach(policy: Policy) -> str:
@@ -261,7 +262,7 @@ def _followers_to_reach(policy: Policy) -> str:
     else:  # any follower can acknowledge a write
         policy = replace(policy, followers=policy.followers + len(policy.left_out))
     needed, candidates = policy.needed_for_failover, policy.candidates
-    which = f"{needed} of the {candidates} {plural(noun)}"
+    which = f"at least {needed} of the {candidates} {plural(noun)}"
     if needed == candidates:
         few = {1: f"the {noun}", 2: f"both {plural(noun)}"}
         which = few.get(needed, f"all {needed} {plural(noun)}")
@@ -277,7 +278,8 @@ def safe_failover(policy: Policy) -> str:
         policy.left_out and not policy.engine.takes_names
     )
     which = "the most up-to-date one" if has_choice else "it"
-    return f"{reach_followers(policy).removesuffix('.')}, and promote {which}."
+    followers = _followers_to_reach(policy)
+    return f"To lose no data, a failover must reach {followers}, and promote {which}."
 
 
 def runbook_of(policy: Policy) -> Runbook:

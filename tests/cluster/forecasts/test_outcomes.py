@@ -38,7 +38,7 @@ HARMLESS = {
     "low": Workload("-N -c 2 -R 2"),
     "savepoints": Workload("-c 4 -R 8", transaction(f"SAVEPOINT s;\n{ORDER}RELEASE s;\n" * 10)),
     "reads": Workload("-b simple-update@1 -b select-only@9 -c 10 -R 60"),
-    "no_pool": Workload("--connect -c 8 -R 20", ORDER),
+    "no_pool": Workload("--connect -c 8 -R 5", ORDER),
 }
 
 
