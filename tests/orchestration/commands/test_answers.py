@@ -5,11 +5,18 @@ They were recorded on two cores (2.0 GHz Xeon). On the busy machine, another pro
 
 import json
 import shutil
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.summary import Conditions
+from orchestration.commands.sweep.results import reported_configurations
+from orchestration.findings.threshold_results import evaluate
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.joined import advise
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 
@@ -82,6 +89,28 @@ def test_overload_passes_nothing(workload, machine):
     assert code in {2, 99}
     assert by_k[1] != "met"
     assert compared(name, name) == 2
+
+
+@pytest.mark.parametrize("name", sorted(path.name for path in RECORDED.iterdir()))
+def test_no_limit_that_the_sweep_breaches_is_met_in_the_advice(name):
+    """The limits lie on both sides of every figure."""
+    sweep = read_run(RECORDED / name)
+    configurations = reported_configurations(sweep)
+    texts = {"errors=0", "errors>1%"}
+    for configuration, factor in product(configurations, (0.3, 0.95, 2)):
+        texts.add(f"rate>={factor * (configuration.achieved_rate or 0):f}/s")
+        for statistic, figure in configuration.shown_ms.items():
+            texts.add(f"{statistic}<{factor * figure.value:f}ms")
+    limits = parse(" and ".join(texts), "--require")
+    conditions = Conditions(failures_per_year=2, writes_per_s=None, requirements=limits)
+    answers = {option.k: option.answers for option in advise([sweep], [], conditions).options}
+    pairs = {
+        (check.status, answers[check.k][index])
+        for index, limit in enumerate(limits)
+        for check in evaluate(limit, configurations, sweep.rows).checks
+    }
+    assert ("breached", "met") not in pairs
+    assert "breached" in {status for status, _ in pairs}
 
 
 def test_busy_machine_does_not_breach_what_the_idle_one_meets():

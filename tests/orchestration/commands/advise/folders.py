@@ -14,6 +14,7 @@ from tests.orchestration.report import simulated, simulated_custom
 URL = "postgresql://app@db.example/shop"
 OURS = {"cluster_id": "7", "manager": "patroni", "followers": 2}
 POSTGRES = {"engine": "postgres", "followers": 2, "ack": "fsync"}
+LIGHT = Activity(20.0)
 BUSY = {"stamp": "machine-bound", "reason": "no free core"}
 
 
@@ -41,7 +42,7 @@ class Reports:
         simulated.write_run(self.root / name, rows, **manifest)
         return name
 
-    def estimate(self, *, hanging=(False, False), **revealed):
+    def estimate(self, *, hanging=(False, False), activity=LIGHT, selection=None, **revealed):
         name = self._name("estimate")
         observed = Waits(
             10.0, np.linspace(0, 10, 200), np.tile([[0.002], [0.005]], 200), [*hanging]
@@ -52,7 +53,7 @@ class Reports:
             "run": name,
             "clusters": [spec],
             "revealed": OURS | revealed,
-            "estimate": estimate_costs(observed, ["s1", "s2"], "fsync", Activity(20.0)),
+            "estimate": estimate_costs(observed, ["s1", "s2"], "fsync", activity, selection),
             "quorum_in_force": 0,
             "assumed": "synchronous_commit = on",
             "notes": [],
@@ -71,6 +72,7 @@ class Reports:
         trigger="",
         successor="new",
         hang_s=0,
+        require="",
         **revealed,
     ):
         name = self._name("drill")
@@ -91,6 +93,7 @@ class Reports:
             revealed=OURS | {"quorum": k} | revealed,
             is_final=is_final,
             trigger=trigger,
+            require=require,
         )
         return name
 

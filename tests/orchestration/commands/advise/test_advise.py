@@ -24,8 +24,8 @@ from orchestration import shell
 from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise.command import run
+from orchestration.commands.advise.cost_sentences import UNKNOWN_COST
 from orchestration.commands.advise.decision import decide
-from orchestration.commands.advise.memo import UNKNOWN_COST
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.selection import select
@@ -166,7 +166,8 @@ def test_lost_writes_are_scaled_to_the_users_rate_and_marked():
         "rate>=3",
         "rate>=3ms",
         "p99<3/s",
-        "p98<3ms",
+        "p98<3ms at k=1",
+        "downtime of write<3s",
         "p99<3",
         "loss_events/yr<3ms",
         "p99=3ms",

@@ -62,7 +62,7 @@ def test_memo_has_the_figures_of_the_sweep_and_the_drills(reports, answer):
     assert (skipped, advice["warnings"]) == (set(), [])
     assert {*memo.results} >= {"Cost", "Benefit", "Downtime", "New risk"}
     assert "`POST /checkout` +20.0 ms" in memo.results["Cost"]
-    assert memo.results["Benefit"] == (
+    assert memo.results["Benefit"].startswith(
         "At k=1, 2 failovers lost no test writes. "
         "At k=0, 1 of 1 failover lost data: 40 test writes, spanning 1.95 s."
     )
@@ -174,7 +174,7 @@ def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer,
     workload = {"path": str(locustfile), "arguments": ["--exclude-tags", "payment"]}
     reports.sweep(simulated_custom.LOCUSTFILE | workload, url=url)
     untested = answer()
-    assert (untested.code, untested.k, numbers(untested.memo.results["Downtime"])) == (0, 1, [])
+    assert (untested.code, untested.k, "Downtime" in untested.memo.results) == (0, 1, False)
     (command,) = re.findall(
         r"^quorumeter drill .*", (tmp_path / "advice/summary.md").read_text("utf-8"), re.MULTILINE
     )
@@ -192,7 +192,9 @@ def test_estimate_gives_the_cost(reports, answer):
     assert [option["added_ms"] for option in advice["options"]] == pytest.approx(
         [0, 2, 5], rel=0.01
     )
-    assert numbers(memo.results["Cost"]) == [2.0]
+    assert re.match(
+        r"At least \+2\.0 ms.* If `s1` fails, it is at least 5\.0 ms", memo.results["Cost"]
+    )
     assert answer("--require", "further_losses>=1").k == 2
     assert answer("--require", "p99<1s").code == 2, "an estimate has no total latency"
     reports.estimate(hanging=(False, True))

@@ -250,7 +250,9 @@ def test_choice_follows_a_simple_model(cases):
     ]
     losing = {k for k, has_lost, _ in cases if has_lost}
     supported = {k for k, _, is_finished in cases if is_finished} if losing - {0} else {1, 2}
-    assert advice_on(stories).chosen.get("postgres") == min(supported - losing - {0}, default=None)
+    weaker = {0, *range(cases[-1][0] if cases else 0)}
+    chosen = advice_on(stories).chosen.get("postgres")
+    assert chosen == min(supported - losing - weaker, default=None)
 
 
 def test_loss_counts_for_the_k_that_a_failover_left_behind():

@@ -90,8 +90,8 @@ def test_console_of_chaos_says_that_the_risk_is_that_of_the_worst_type():
 
 def test_advice_has_the_bound_in_its_table_and_only_counts_in_its_chart():
     page = document(advice_on(with_zone_losses()), "")
-    assert {"2 of 57", "≤ 28%"} <= {*page.table.rows[1]}
-    assert "| zone failure |" in memo_text(page)
+    assert "2 of 57" in page.table.rows[1]
+    assert "| zone failure | ≤ 28% |" in memo_text(page)
     labels = [text.get_text() for text in page.chart.draw().axes[1].texts]
     assert "2 of 57" in labels
 

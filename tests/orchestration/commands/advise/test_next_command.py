@@ -43,7 +43,7 @@ def test_sweep_that_gives_no_cost_leads_to_a_sweep_of_every_k(quorums):
 
 
 def test_sweep_that_gives_the_cost_is_enough():
-    assert "quorumeter sweep" not in memo_of(advice_on((0, 1, 2))).answer
+    assert "quorumeter sweep --engine" not in memo_of(advice_on((0, 1, 2))).answer
 
 
 @pytest.mark.parametrize(

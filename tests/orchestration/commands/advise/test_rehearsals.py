@@ -68,7 +68,7 @@ def advice_on_runs(sweep, newest_first, require=""):
 def test_new_risk_is_measured_but_the_downtime_is_not(sweep):
     lines = memo_of(advice_on(sweep, [CRASH, NO_QUORUM])).results
     assert "reads stopped after 1.25 s" in lines["New risk"]
-    assert lines["Downtime"].startswith("Not measured")
+    assert "Downtime" not in lines
     assert not advice_on(sweep, [CRASH], require="outage<60s").chosen
 
 

@@ -27,12 +27,14 @@ WITHOUT_STANDBY = RDS | {"manager": "azure"}
 CLAIMS = re.compile(r"(?i)\basync|any failover can lose|standby and the primary have|--set-quorum")
 
 
-def attached(revealed, quorums=(0,), engine="postgres", ack="fsync"):
-    spec = ClusterSpec(engine=engine, followers=2, location=Attached(URL))
+def attached(revealed, quorums=(0,), engine="postgres", ack="fsync", names=()):
+    followers = 1 if revealed.get("manager") == "azure" else 2
+    spec = ClusterSpec(engine=engine, followers=followers, location=Attached(URL))
     return {
         "engine": engine,
         "followers": spec.followers,
         "ack": ack,
+        "follower_names": names,
         "clusters": [msgspec.to_builtins(spec)],
         "scenario": {"workload": "writes", "quorums": quorums},
         "revealed": revealed,
@@ -226,7 +228,7 @@ def test_unknown_level_differs_from_none(tmp_path, answer, capsys):
     write_losses(tmp_path / "chaos" / "02", 60, engine="redis", followers=2, ack="memory")
     result = answer()
     assert not result.skipped
-    assert result.memo.results["Cost"].startswith("Median latency +")
+    assert result.memo.results["Cost"].startswith("At least +")
     assert not re.search(
         "--ack|did not start",
         " ".join([result.memo.answer, result.memo["Conditions of the sweep"]]),

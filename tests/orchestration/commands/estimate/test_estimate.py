@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import numpy as np
@@ -20,23 +19,39 @@ from hypothesis import strategies as st
 
 from orchestration.cli.main import run
 from orchestration.commands.estimate import command, results
-from orchestration.commands.estimate.report import document
+from orchestration.commands.estimate.report import EstimateRun, document
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs, waits
 from orchestration.engines.base import faults
+from orchestration.engines.interface.observer import Listing, Selection
 from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres import attached as postgres
 from orchestration.engines.postgres.observer import WatchedPostgres
 from orchestration.engines.postgres.state import StandbyState, State
 from tests.orchestration.clusters import cluster_of, described
 
-UNKNOWN = Activity(commits_per_s=0.0)
+UNKNOWN = Activity(ids_per_s=0.0)
 RECORDED = Path(__file__).parent / "looks"
 
 
 @pytest.fixture(autouse=True)
 def in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+
+
+def page_of(estimate):
+    stored = EstimateRun(
+        run="",
+        clusters=(ClusterSpec(engine="postgres"),),
+        revealed=Revealed(),
+        estimate=estimate,
+        quorum_in_force=0,
+        assumed="",
+        notes=[],
+    )
+    return document(stored, estimate)
 
 
 def recorded(name):
@@ -70,13 +85,14 @@ def test_more_commits_per_flush_than_sessions_suggest_asynchronous_commits():
     observed = waits(recorded("random-100"))
     rarely_flushed = observed._replace(measured_s=len(observed.at_s) / 10)
 
-    def warnings(sessions):
-        activity = Activity(commits_per_s=100.0, sessions=sessions)
+    def warnings(sessions, commits_per_s=100.0):
+        activity = Activity(100.0, commits_per_s, sessions=sessions)
         costs = estimate_costs(rarely_flushed, ["s1", "s2", "s3", "s4"], "fsync", activity)
         return " ".join(costs.warnings)
 
     assert "synchronous_commit = off" in warnings(sessions=2)
     assert "synchronous_commit" not in warnings(sessions=20)
+    assert "synchronous_commit" not in warnings(sessions=2, commits_per_s=10), "savepoints"
 
 
 def test_stalls_that_all_links_share_are_in_every_estimate():
@@ -179,7 +195,7 @@ def test_each_k_names_the_standby_that_usually_completes_it():
     estimated = estimate_costs(observed, ["a", "b"], "fsync", UNKNOWN)
     rates = [quorum.commits_per_s_per_client for quorum in estimated.quorums]
     assert rates == pytest.approx([1 / 0.00275, 1 / 0.006])
-    page = document(SimpleNamespace(run="", quorum_in_force=0, assumed="", notes=[]), estimated)
+    page = page_of(estimated)
     assert page.table.columns[-1].texts[:2] == ["a (75%)", "b (75%)"]
 
 
@@ -195,32 +211,43 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
     assert [quorum.hangs for quorum in estimated_waits.quorums] == [False, True]
     assert estimated_waits.quorums[1].wait_ms["p50"] is None
     assert re.search(r"k=1.* 2\.0 ms.*k=2.* gone", estimated_waits.sentence)
-    stored = SimpleNamespace(run="", quorum_in_force=0, assumed="", notes=[])
-    page = document(stored, estimated_waits)
+    page = page_of(estimated_waits)
     assert page.table.columns[1].texts == ["2.0", "blocks"] * 2  # each k, then each standby
     nobody = estimate_costs(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
 
 
+@pytest.mark.parametrize(("share", "warnings"), [(0.5, 1), (0.002, 0), (None, 0)])
+def test_wait_is_related_to_connections_and_rows(share, warnings):
+    timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.025), [False])
+    page = page_of(estimate_costs(timed, ["s1"], "fsync", Activity(900, 120, share)))
+    assert re.search("At 120 commits/s, 3 more connections.* at most 40 ", page.results[0].value)
+    assert ["50.0%" in warning.cause for warning in page.warnings] == [True] * warnings
+
+
+def test_stall_is_in_the_headline():
+    timed = Waits(10.0, np.arange(100) / 10, np.array([[0.03] * 90 + [2.5] * 10]), [False])
+    page = page_of(estimate_costs(timed, ["s1"], "fsync", UNKNOWN))
+    assert re.search(r"30\.0 ms.* up to 2\.50 s, the mean was 277 ms", page.sentence)
+
+
 @pytest.mark.parametrize(
-    ("commits_per_s", "lock_waits", "warning"),
+    ("listing", "words"),
     [
-        (60, [1, 0], None),
-        (150, [1, 0], "50.0%"),
-        (150, [0, 0], "at most 167 commits/s"),
-        (150, [], "handles 150 commits/s"),
-        (400, [], "at most 167 commits/s"),
+        (Listing(1, ("c",)), r"for c \(k=1, as today\) costs at least 80\.\d ms per commit\.$"),
+        (Listing(1, ("b", "c")), r"1 of b and c .* 20\.0 ms.* If `b` fails, it is at least 80"),
+        (Listing(1, ("b", "c", "a"), is_by_priority=True), r"for b .* 20\.0 ms.*`b` fails.* 80"),
+        (Listing(1, ("b", "a", "c"), is_by_priority=True), r"for b .* 20\.0 ms per commit\.$"),
+        (Listing(2, ("a", "b", "c")), r"the 2 fastest standbys .* 20\.0 ms.* fails.* 80"),
     ],
 )
-def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
-    """A wait of 6 ms allows 167 commits per second."""
-    timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.006), [False])
-    estimated_waits = estimate_costs(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
-    if warning:
-        (text,) = estimated_waits.warnings
-        assert warning in text
-    else:
-        assert not estimated_waits.warnings
+def test_headline_is_about_the_setting_in_force(listing, words):
+    timed = Waits(10.0, np.arange(100) / 10, np.tile([[0.001], [0.02], [0.08]], 100), [False] * 3)
+    proposed = [listing if k == listing.k else Listing(k, ("a", "b", "c")) for k in (1, 2, 3)]
+    estimated = estimate_costs(
+        timed, ["a", "b", "c"], "fsync", UNKNOWN, Selection(proposed, listing)
+    )
+    assert re.search(words, page_of(estimated).sentence)
 
 
 @pytest.mark.parametrize(
@@ -375,8 +402,7 @@ def test_answer_is_short(cluster, monkeypatch, capfd):
     monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
     assert run(["estimate", cluster.leader_url, "--duration", "4s"]) == 0
     _state, answer = capfd.readouterr().out.split("\n\n", 1)
-    prose = [line for line in answer.splitlines() if not line.startswith(" ")]
-    assert 0 < len(" ".join(prose).split()) <= 80
+    assert 0 < len(answer.partition("Assumes:")[0].split()) <= 140
 
 
 @pytest.mark.usefixtures("writer")
@@ -440,6 +466,16 @@ def test_primary_is_found_among_the_hosts_and_named(cluster, estimate):
     )
     assert (code, result["leader_url"]) == (0, cluster.leader_url)
     assert f"Observing commits on {cluster.leader_url} " in stderr
+
+
+@pytest.mark.usefixtures("writer")
+def test_replica_option_selects_the_standbys(estimate):
+    code, _, stderr = estimate("--replica", "follower9")
+    assert (code, "Choose from: follower1" in stderr, "Observing" in stderr) == (64, True, False)
+    _, result, _ = estimate("--replica", "follower2")
+    assert result["quorums"][0]["consequences"]["among"] == ["follower2"]
+    assert run(["advise", "--quiet"]) == 0
+    assert 'ANY 1 ("follower2")' in Path("reports", "advice", "summary.md").read_text("utf-8")
 
 
 def test_engine_without_an_observer_is_refused(capfd):

@@ -1,20 +1,34 @@
 """Takes a `Site` to its memo, and runs every command that the memo suggests."""
 
+import itertools
 import os
 import re
 import shlex
 import subprocess
 import sys
+import threading
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 from orchestration.engines.interface.managers import MANAGERS
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import Memo
 from tests.orchestration.engines.runbooks.sites import SITES, shell
-from tests.orchestration.engines.runbooks.stock import blocked, frozen
+from tests.orchestration.engines.runbooks.stock import HOST, blocked, frozen
 from tests.without_charts import command_line
 
 SHORT = ("--trials", "2", "--duration", "1s", "--warmup", "0s", "--rate", "30")
 NO_FAULT = ("--yes", "--trigger", "true", "--expect", "no-failover", "--settle", "1s")
+HOSTED_USER = """
+from locust import HttpUser, task
+
+class Visitor(HttpUser):
+    host = "http://127.0.0.1:{port}"
+
+    @task
+    def visit(self):
+        self.client.get("/")
+"""
 FALSE_OF_HIDDEN = re.compile(r"asynchronous|any failover can lose|standby .* flushed|--set-quorum")
 
 
@@ -64,8 +78,28 @@ class Owner:
                 self.measure(name, *arguments, *NO_FAULT)
             elif arguments == ["--attach"]:
                 self.sweep()
+            elif "FILE" in arguments:
+                self._sweep_application(arguments)
             else:  # a sweep with more trials
                 assert "quorumeter: " not in self.run(name, *arguments, "--dry-run")
+
+    def _sweep_application(self, arguments):
+        """Where clients choose k, the command needs a real application, and is only checked."""
+        options = dict(itertools.pairwise(self.site.sweep_options))
+        values = {"URL": self.site.url, "FILE": "visitor.py", "N": "10"}
+        values["CMD"] = options.get("--set-quorum", "true")
+        filled = [values.get(word, word) for word in arguments]
+        handler = partial(SimpleHTTPRequestHandler, directory=self.folder)
+        with ThreadingHTTPServer((HOST, 0), handler) as server:
+            (self.folder / "visitor.py").write_text(HOSTED_USER.format(port=server.server_port))
+            threading.Thread(target=server.serve_forever).start()
+            try:
+                if "true" in filled:
+                    assert "quorumeter: " not in self.run("sweep", *filled, "--dry-run")
+                else:
+                    self.measure("sweep", *SHORT, *filled, "--trials", "1", "--yes")
+            finally:
+                server.shutdown()
 
     def is_accepted(self, pastes):
         try:

@@ -51,6 +51,8 @@ def test_manager_keeps_the_engines_risk_but_none_of_its_steps(manager, k, follow
         for name in ("", manager)
     )
     assert managed.too_few.startswith(plain.too_few)
+    assert "must reach" in plain.safe_failover
+    assert managed.safe_failover.startswith(plain.safe_failover)
     assert ("commits block" in managed.after_failover) == (k == followers)
     assert MANAGERS[manager].to_stop_waiting in managed.emergency[0].text
     assert "ALTER SYSTEM" not in repr(managed)
@@ -76,7 +78,7 @@ def test_runbook_of_another_package_is_completed_from_its_manual(monkeypatch):
     own = Runbook(configuration=(Step("Set it.", "acks = 1"),), after_failover="Set it again.")
     monkeypatch.setitem(sys.modules, "acme_runbook", SimpleNamespace(runbook=lambda _: own))
     runbook = runbook_for(replace(find("kv"), runbook="acme_runbook"), 1, 1)
-    assert replace(runbook, too_few="", emergency=()) == own
+    assert replace(runbook, too_few="", safe_failover="", emergency=()) == own
     assert runbook.too_few == "If no follower is reachable, the leader rejects writes."
     assert "set k to 0" in runbook.emergency[0].text
 

@@ -132,12 +132,14 @@ def test_change_to_k0_is_verified(servers):
     wait_until(lambda: not servers.error_of(0, code_of(runbook.verification)), "k=0")
 
 
-def test_unlisted_standby_is_named_and_fails_verify(servers):
+def test_list_that_leaves_a_standby_out_is_kept_and_verified(servers):
     configure(servers, NAMES, 'ANY 1 ("DB-2")')
     runbook = runbook_for(servers)
-    assert runbook.title == "Keep synchronous replication to 1 standby"
-    assert "leaves out `db-3`" in runbook.cautions[0]
-    wait_until(lambda: "Only 1 of 2" in verification_error(servers, runbook), "the error")
+    assert runbook.title == "Keep synchronous replication to `db-2`"
+    assert "must reach the listed standby" in runbook.safe_failover
+    wait_until(lambda: not verification_error(servers, runbook), "Verify to pass")
+    configure(servers, NAMES, "ANY 1 (*)")
+    wait_until(lambda: "also matches db-3" in verification_error(servers, runbook), "the error")
 
 
 def test_with_first_a_frozen_standby_blocks_until_its_sender_times_out(servers):

@@ -1,0 +1,151 @@
+"""The memo describes the change from today's setting, and claims only what its runs can show."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.commands.estimate.clients import Pool
+from orchestration.commands.estimate.results import Activity
+from orchestration.engines.interface.observer import Listing, Selection
+from orchestration.engines.interface.registry import find
+from orchestration.report.capacity import staging_command
+from tests.orchestration.commands.advise.test_rate import BACKLOG, scheduled
+from tests.orchestration.commands.advise.test_unknown import sweep as synthetic_sweep
+from tests.orchestration.engines.runbooks.following import HOSTED_USER
+from tests.orchestration.report import simulated_custom
+
+ANY_1, ANY_2 = Listing(1, ("s1", "s2")), Listing(2, ("s1", "s2"))
+SEMISYNC = {
+    "version": "8.0.40",
+    "rpl_semi_sync_source_enabled": "ON",
+    "rpl_semi_sync_source_wait_for_replica_count": "2",
+}
+
+
+def having(k, names, **more):
+    settings = {"synchronous_standby_names": names, "synchronous_commit": "on"}
+    return {"manager": "", "quorum": k, "settings": settings | {"standbys": "s1, s2"} | more}
+
+
+def pool_of(connections, busy=0.5):
+    names = {"role": "app", "database": "shop", "application": "web"}
+    pool = Pool(**names, connections=connections, busy=busy, commits_per_s=1_000)
+    return Activity(1_000, 1_000, pools=[pool])
+
+
+@pytest.mark.parametrize(
+    ("engine", "revealed"),
+    [
+        ("postgres", having(2, "ANY 2 (*)")),
+        ("postgres", having(2, "ANY 2 (s1, s2)") | {"manager": "patroni"}),
+        ("mysql", {"quorum": 0, "settings": SEMISYNC}),  # after its timeout
+        ("valkey", {"settings": {"wait": "WAIT 2"}}),
+        ("mongodb", {"settings": {"w": "3", "options": "w=3"}}),
+        ("kv", {"quorum": 2}),
+    ],
+)
+def test_only_a_requirement_lowers_k(tmp_path, answer, engine, revealed):
+    synthetic_sweep(tmp_path, revealed | {"followers": 2}, (0, 1, 2), engine=engine)
+    kept, lowered = answer(), answer("--require", "lost=0")
+    assert (kept.code, kept.advice["chosen"]) == (0, {engine: 2})
+    assert "k=1: it is weaker than today's k=2" in kept.memo["Other values of k"]
+    assert (lowered.code, lowered.advice["chosen"]) == (0, {engine: 1})
+    assert lowered.memo.answer.startswith("# k=1 is weaker than today's k=2")
+    assert "Today's k=2 costs" in lowered.memo.results["Cost"]
+
+
+def test_k_in_force_stays_if_the_sweep_left_it_out(tmp_path, answer):
+    synthetic_sweep(tmp_path, having(2, "ANY 2 (*)"), (0, 1))
+    assert answer().memo.answer.startswith("# Keep synchronous replication to 2 of 2")
+
+
+def test_overload_lowers_k(reports, answer):
+    scheduled(reports, 20, {2: BACKLOG})
+    reports.drill(2)
+    assert answer().memo.answer.startswith("# k=1 is weaker than today's k=2")
+
+
+def test_k_that_was_lower_while_a_standby_was_down_is_not_todays(reports, answer):
+    reports.sweep(quorum=2)
+    reports.drill(1, followers=1)
+    assert answer().k == 2
+    reports.drill(1)
+    assert answer().k == 1
+
+
+@pytest.mark.parametrize("names", ["ANY 1 (s2)", "FIRST 1 (s2, s1)"])
+def test_sweep_of_all_standbys_only_bounds_the_cost_of_a_shorter_list(reports, answer, names):
+    reports.sweep(**having(1, names))
+    memo = answer().memo
+    assert re.search(r"\+40\.0 ms.*as at k=2", memo.results["Cost"])
+    assert "`--k 0,1`" in memo.answer
+    assert answer("--require", "mean<30ms and lost=0").code == 2
+    assert answer("--require", "mean<50ms and lost=0").k == 1
+
+
+def test_logical_slot_rules_out_the_wildcard(reports, answer):
+    reports.estimate(**having(0, "", logical_slots="feed"))
+    assert 'ANY 1 ("s1", "s2")' in answer().memo["Change"]
+    reports.estimate(**having(1, "ANY 1 (*)", logical_slots="feed"))
+    assert "subscriber of the logical slot `feed`" in answer().memo.answer
+
+
+def test_standby_that_a_sweep_excluded_is_not_listed(tmp_path, answer):
+    revealed = having(0, "", standbys="late, s1, s2")
+    synthetic_sweep(tmp_path, revealed, (0, 1, 2), names=["s1", "s2"])
+    assert 'ANY 1 ("s1", "s2")' in answer().memo["Change"]
+
+
+@pytest.mark.parametrize(
+    ("connections", "words"),
+    [
+        (2, r"^# At k=1, `web`.* need 2\.5 connections.* has 2 open(?s:.*)too few connections"),
+        (3, r"^# Use(?s:.*)would use 2\.5 of its 3 connections"),
+        (9, r"^# Use(?s:.*)2 more connections are busy\. One connection.* at most 500 times"),
+    ],
+)
+def test_estimate_relates_the_wait_to_the_pool(reports, answer, connections, words):
+    reports.estimate(activity=pool_of(connections))
+    code, _, memo, _ = answer("--writes-per-s", "5000")
+    assert code == 0
+    assert re.search(words, memo.answer)
+    assert "cannot show that 5,000 writes/s" in memo.results["Capacity"]
+
+
+def test_only_the_added_wait_occupies_further_connections(reports, answer):
+    today = Selection([ANY_1, ANY_2], ANY_1)
+    reports.estimate(activity=pool_of(3, busy=2.5), selection=today, **having(1, "ANY 1 (*)"))
+    assert "connections" not in answer().memo.answer
+    assert "need 5.5 connections" in answer("--require", "further_losses>=1").memo.answer
+
+
+@pytest.mark.parametrize("custom", [simulated_custom.PGBENCH, simulated_custom.LOCUSTFILE])
+def test_only_the_users_own_workload_gives_more_than_a_lower_bound(reports, answer, custom):
+    reports.sweep(custom)
+    lines, is_synthetic = answer().memo.results, custom["kind"] == "pgbench"
+    assert lines["Cost"].startswith("At least") == ("Capacity" in lines) == is_synthetic
+
+
+def test_cloudnativepg_keeps_the_condition_for_a_failover(reports, answer):
+    reports.estimate(**having(1, "ANY 1 (s1, s2)") | {"manager": "cloudnativepg"})
+    memo = answer().memo
+    for text in (memo.results["Benefit"], memo["Data loss (RPO)"]):
+        assert re.search("must reach both standbys.*`failoverQuorum: true`", text)
+
+
+@pytest.mark.parametrize("engine", ["etcd", "nats"])
+def test_command_for_an_engine_without_k_is_accepted(engine):
+    Path("FILE").write_text(HOSTED_USER.format(port=1))
+    command = staging_command(find(engine)).replace(" N", " 5")
+    assert run([*shlex.split(command)[1:], "--dry-run"]) == 0
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_first_screen_of_an_estimate_fits_a_terminal(reports, capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    reports.estimate(activity=pool_of(2), **having(0, ""))
+    assert run(["advise", "--out", str(reports.root)]) == 0
+    assert len(capsys.readouterr().out.strip().splitlines()) <= 24
