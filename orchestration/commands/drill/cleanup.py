@@ -107,10 +107,19 @@ def is_checked(run: DrillRun) -> bool:
 
 
 def retrying(step: Callable[[], None]) -> None:
-    """Repeat a step after a closed connection. Other failures would only recur, or take as long."""
-    with_retries(
-        step, lambda error: isinstance(error, ProbeError) and error.symptom is Symptom.REFUSED
-    )
+    """Repeat a step after a closed connection, or after a login that timed out.
+
+    A pooler may still be busy with the writers' last logins. A statement without a response is not
+    repeated, because each attempt would leave a blocked connection.
+    """
+
+    def is_transient(error: Exception) -> bool:
+        return isinstance(error, ProbeError) and (
+            error.symptom is Symptom.REFUSED
+            or (error.symptom is Symptom.TIMED_OUT and error.is_definite)
+        )
+
+    with_retries(step, is_transient)
 
 
 def remove(probe: Probe, limit_s: float = OPEN_LIMIT_S) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from orchestration.commands.drill import cleanup, records
+from orchestration.commands.drill.writers import Writers
 from orchestration.engines.base import journal
 from orchestration.engines.interface.probe import Probe, ProbeError, ServerInfo, Symptom
 from orchestration.engines.interface.server import Server
@@ -192,6 +193,22 @@ def test_no_table_is_created_that_cannot_be_dropped(database, quorumeter):
     database.hooks["drop"] = deny
     result = quorumeter("drill", URL, "--yes", "--duration", "1")
     assert (result.code, "privileges" in result.err, "create" in database.calls) == (2, True, False)
+    assert not [*journal.abandoned_tables()]
+
+
+def test_final_check_repeats_a_login_that_timed_out(database, quorumeter, monkeypatch):
+    def time_out_once():
+        database.hooks.clear()
+        raise ProbeError(Symptom.TIMED_OUT, "connection timeout expired", is_definite=True)
+
+    def stop_and_delay_a_login(writers, stop=Writers.stop):
+        stop(writers)
+        database.hooks["connect"] = time_out_once
+
+    monkeypatch.setattr(Writers, "stop", stop_and_delay_a_login)
+    quorumeter("drill", URL, "--yes", "--duration", "1", "--out", "out")
+    assert not database.hooks
+    assert result_in(Path("out/latest")) == (True, 0)
     assert not [*journal.abandoned_tables()]
 
 
