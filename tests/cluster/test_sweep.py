@@ -339,8 +339,10 @@ def test_original_workload_honours_its_variables(tool, tmp_path, make_cluster):
     rows = rows_of(tmp_path / "seed")
     assert sorted(row["k"] for row in rows) == [1, 3]
     assert [row["samples"] for row in rows] == [50, 50]
+    # A trial that a busy machine has distorted is repeated.
+    trials = len(rows) + len(rows_of(tmp_path / "seed", "set_aside.jsonl"))
     # And the changes of k, each with two updates of the run's record, and the removal of the keys.
-    assert 100 < cluster.links()["last_seq"] <= 100 + 20
+    assert 50 * trials < cluster.links()["last_seq"] <= (50 + 10) * trials
     assert cluster.client.get(f"{cluster.leader.url}/dump").json() == {}
     assert {row["parity"]["key_count"] for row in rows} == {4}  # without the run's record
     perf = json.loads((tmp_path / "seed" / "perf_summary.json").read_text("utf-8"))
