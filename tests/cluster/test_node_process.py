@@ -25,7 +25,7 @@ def run_node(**variables):
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=20,
+        timeout=120,  # with PYTHONOPTIMIZE, it first compiles every module that it imports
         check=False,
     )
 

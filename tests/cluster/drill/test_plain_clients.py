@@ -6,6 +6,8 @@ import sys
 import psutil
 import pytest
 
+from orchestration.commands.drill.outages import MERGE_NS
+from orchestration.engines.interface.probe import CONNECT_TIMEOUT_S
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.history import attempts, wait_for_writes_on
 from tests.cluster.drill.stock_postgres import running_chain
@@ -28,6 +30,13 @@ def servers(require_server, tmp_path):
 
 def delays(drill):
     return {delay["cause"]: delay["is_over"] for delay in drill.summary["delays"]}
+
+
+def have_logins_recovered(drill):
+    """Whether the last failed login is so old that the drill takes these failures to be over."""
+    history = drill.lines("history.jsonl")
+    failed_ns = max(attempt["start_ns"] for attempt in history if attempt.get("node") is None)
+    return history[-1]["end_ns"] - failed_ns > MERGE_NS + CONNECT_TIMEOUT_S * 1e9
 
 
 def switch_over(servers, drill):
@@ -100,6 +109,7 @@ def test_smart_shutdown_counts_against_the_limit_and_a_restart_is_no_failover(se
         servers.crash(0)
         servers.boot(0)
         drill.wait_for_writes(60)
+        drill.wait_until(lambda: have_logins_recovered(drill), "logins have recovered")
         assert (drill.finish(), delays(drill)) == (0, {"logins": True})
         (requirement,) = drill.summary["requirements"]
         assert requirement["at_most"] > max(3_000, requirement["value"])

@@ -29,7 +29,8 @@ BRIEFLY = ("--duration", "1", "--out", "out")
 
 @pytest.fixture(scope="module")
 def shared_store(xprocess):
-    cluster = build_cluster(xprocess, 1, 1, REQUEST_TIMEOUT="60")
+    # The leader must keep waiting for a paused follower, however long a drill takes to start.
+    cluster = build_cluster(xprocess, 1, 1, REQUEST_TIMEOUT="60", HEARTBEAT_TIMEOUT_S="60")
     try:
         cluster.wait_ready()
         yield cluster
