@@ -40,7 +40,7 @@ def test_memo_works_from_configuration_to_rollback(make_cluster, tool, tmp_path,
     wait_until(lambda: cluster.put("refused", "x").status_code == 503, "the leader refuses writes")
 
     cluster.leader.kill()
-    (failover,) = memo.code("Failover")
+    failover, _ = memo.code("Failover")
     _, *arguments = shlex.split(filled_in(failover, NODE_URL=third.url))
     assert "At least 2 of the 3 followers must be reachable" in memo["Failover"]
     assert tool.run(*arguments, "--yes").returncode != 0

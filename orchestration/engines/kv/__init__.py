@@ -16,6 +16,11 @@ FORCED: Final = "forced"
 """An internal promotion rule: like "quorum", but it promotes even if that can lose data."""
 
 
+def count_electors(followers: int) -> int:
+    """How many nodes vote in a promotion. The first leader does only if that makes them odd."""
+    return followers if followers % 2 else followers + 1
+
+
 class BuiltInStore(Engine):
     __slots__ = ()
     is_own = True
@@ -26,8 +31,7 @@ class BuiltInStore(Engine):
 
     def failures_without_force(self, followers: int, k: int) -> int:
         """A promotion also needs a majority of the electors, which may include the old leader."""
-        # The first leader is an elector only if that makes their number odd.
-        electors = followers if followers % 2 else followers + 1
+        electors = count_electors(followers)
         spare_electors = electors - majority_of(electors) - 1  # besides the failed leader
         return max(min(super().failures_without_force(followers, k), spare_electors), 0)
 

@@ -9,11 +9,10 @@ from orchestration.engines.interface.runbook import (
     if_too_few,
     reach_followers,
 )
+from orchestration.engines.kv import count_electors
+from orchestration.text import count
 
-_TOO_FEW_LEFT = (
-    "Too few nodes remain for this k until the failed one returns. Accept that, choose a lower k, "
-    "or add a follower."
-)
+_SHOW_QUORUM = "curl NODE_URL/admin/quorum"
 _STOP_LEADER = (
     "Stop the old leader if you can reach it. The failover is also safe if you cannot, because a "
     "leader that has been replaced can no longer reach its write quorum."
@@ -43,6 +42,45 @@ def _way_out(policy: Policy) -> Step:
     return Step(text, _set_quorum(0), "sh")
 
 
+def _precondition(policy: Policy) -> str:
+    """Say which nodes a failover needs: a copy of each write, and a majority of the electors."""
+    electors = count_electors(policy.followers)
+    majority = majority_of(electors)
+    copies = reach_followers(policy)
+    has_nonvoter = electors == policy.followers
+    if policy.needed_for_failover < majority:
+        which = " other than the cluster's first leader" if has_nonvoter else ""
+        return (
+            f"{copies} The failover also needs a majority of the voters: {majority} of the "
+            f"{electors} nodes{which}."
+        )
+    if policy.k and policy.needed_for_failover == majority and has_nonvoter:
+        return f"{copies} In later failovers, the cluster's first leader does not count as one."
+    return copies
+
+
+def _lowering(policy: Policy) -> str:
+    """Say how far a failover can lower k, or return "" if only a forced one can."""
+    fewest = max(policy.needed_for_failover, majority_of(count_electors(policy.followers)))
+    lowest_k = fewest - 1
+    if lowest_k >= policy.k or not policy.k:
+        return ""
+    effect = "Writes then have fewer copies" if lowest_k else "Another failure can then lose writes"
+    return (
+        "The new leader waits for at most the followers that it has, so a failover with "
+        f"{count(fewest, 'reachable node')} lowers k to {lowest_k}. {effect}, until nodes return."
+    )
+
+
+def _restore_quorum(k: int) -> Step:
+    text = (
+        f"The failover lowers k if fewer than {k + 1} nodes are reachable. To restore k={k}, "
+        "restart the failed nodes, or start empty ones at their URLs. The new leader raises k "
+        f"as they catch up. Query it until `write_quorum` is {k}."
+    )
+    return Step(text, _SHOW_QUORUM, "sh")
+
+
 def runbook(policy: Policy) -> Runbook:
     variables = "\n".join(f"{name}={value}" for name, value in quorum_variables(policy.k).items())
     disk = Step(
@@ -54,9 +92,7 @@ def runbook(policy: Policy) -> Runbook:
         "lose all data. With the variable `DATA_DIR`, a node flushes each write to disk before it "
         "acknowledges it."
     )
-    precondition = reach_followers(policy)
-    if policy.needed_for_failover < majority_of(policy.followers + 1):
-        precondition += " A majority of all nodes must also be reachable."
+    lowering = _lowering(policy)
     configuration = [
         Step("For a new cluster, set this variable on the leader.", variables, "sh"),
         Step(
@@ -77,14 +113,14 @@ def runbook(policy: Policy) -> Runbook:
         verification=(
             Step(
                 f"Query the leader. In the response, `write_quorum` must be {policy.k}.",
-                "curl NODE_URL/admin/quorum",
+                _SHOW_QUORUM,
                 "sh",
             ),
         ),
         emergency=(_way_out(policy),) if policy.k else (),
         conditions=tuple(conditions),
         too_few=f"{if_too_few(policy)}, the leader rejects writes.",
-        after_failover=_TOO_FEW_LEFT if policy.k == policy.followers else "",
+        after_failover=lowering,
         downtime_notes=(
             "After a partition, the failover itself waits up to 3 s for the unreachable leader.",
         ),
@@ -92,13 +128,14 @@ def runbook(policy: Policy) -> Runbook:
             Step(_STOP_LEADER) if policy.k else fence_old_leader(policy),
             Step(
                 (
-                    f"{precondition} Run this command with the URL of any "
+                    f"{_precondition(policy)} Run this command with the URL of any "
                     "reachable node. It chooses the new leader, and refuses to promote one if too "
                     "few nodes are reachable."
                 ),
                 "quorumeter failover --node NODE_URL",
                 "sh",
             ),
+            *([_restore_quorum(policy.k)] if lowering else []),
         ),
         rollback=(Step("Repeat the request under Change, with the previous `write_quorum`."),),
     )
