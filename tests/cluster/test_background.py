@@ -9,7 +9,7 @@ import socket
 import stat
 import subprocess
 import time
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -25,12 +25,13 @@ from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.background import lookup
 from orchestration.engines.background.messages import Call, Reply, read_record
 from orchestration.engines.background.proxy import ClusterProxy
-from orchestration.engines.base import ownership
+from orchestration.engines.base import faults, ownership
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.base.state import StateFile
 from orchestration.engines.interface.administration import FailoverRequest
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.registry import find
+from orchestration.engines.kv.client import NodeClient
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelClosedError
 from orchestration.load.contract.live import Click
@@ -423,35 +424,108 @@ def test_up_continues_with_the_ports_leader_and_quorum_of_a_data_folder(tool, tm
     assert "Pass --followers 1" in fewer.stderr
 
 
-@pytest.mark.parametrize(
-    ("engine", "statements"),
-    [
-        ("postgres", ["ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()"]),
-        ("mariadb", ["SET GLOBAL rpl_semi_sync_master_enabled = OFF"]),
-        ("mysql", ["SET GLOBAL rpl_semi_sync_source_enabled = OFF"]),
-    ],
-)
-@pytest.mark.parametrize("is_borrowed", [False, True])
-def test_a_k_that_was_set_on_the_server_is_shown_and_restored(
-    tool, state, require_server, engine, statements, is_borrowed
-):
-    require_server(engine)
-    url = succeed(tool, "up", "--engine", engine, "--followers=1", "--k=1", "--json")["leader_url"]
+TO_K0 = {
+    "postgres": ["ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()"],
+    "mariadb": ["SET GLOBAL rpl_semi_sync_master_enabled = OFF"],
+    "mysql": ["SET GLOBAL rpl_semi_sync_source_enabled = OFF"],
+}
+
+
+def k_on_server(tool, state):
+    """With another state folder, the supervisor is not asked."""
+    existing = ("--attach", lookup.current().leader_url, "--password-file", state.password_path)
+    elsewhere = {"QUORUMETER_STATE_DIR": str(tool.home / "elsewhere")}
+    return succeed(tool, "status", *existing, "--json", **elsewhere)["write_quorum"]
+
+
+def set_k0_on_server(tool, state):
+    url, engine = lookup.current().leader_url, lookup.current().spec.engine
+    if engine == "kv":
+        with NodeClient.from_environment() as client:
+            client.set_quorum(url, 0)
+        return
     password, address = state.password_path.read_text().strip(), urlsplit(url)
     login = {"host": address.hostname, "port": address.port, "user": address.username}
     connect = partial(psycopg.connect, url) if engine == "postgres" else pymysql.connect
     with connect(**login, password=password, autocommit=True) as connection:
-        for statement in statements:
+        for statement in TO_K0[engine]:
             connection.cursor().execute(statement)
+    wait_until(lambda: k_on_server(tool, state) == 0, "the server has k=0", 60)
 
-    def k_on_server():
-        """With another state folder, the supervisor is not asked."""
-        existing = ("--attach", url, "--password-file", state.password_path, "--json")
-        elsewhere = {"QUORUMETER_STATE_DIR": str(tool.home / "elsewhere")}
-        return succeed(tool, "status", *existing, **elsewhere)["write_quorum"]
 
-    wait_until(lambda: k_on_server() == 0, "the server has k=0", 60)
+def crash_leader():
+    """Kill the leader without `quorumeter node`."""
+    with lookup.current().connect(ClusterContext()) as cluster:
+        (leader,) = (node for node in cluster.nodes if node.url == cluster.leader_url)
+        faults.begin("crash", cluster, leader)
+
+
+@pytest.mark.parametrize("engine", TO_K0)
+@pytest.mark.parametrize("is_borrowed", [False, True])
+def test_a_k_that_was_set_on_the_server_is_shown_and_restored(
+    tool, state, require_server, engine, is_borrowed
+):
+    require_server(engine)
+    succeed(tool, "up", "--engine", engine, "--followers=1", "--k=1")
+    set_k0_on_server(tool, state)
     if is_borrowed:
         with lookup.current().borrow(ClusterContext()) as cluster:
             cluster.set_quorum(1)
-    assert (succeed(tool, "status", "--json")["write_quorum"], k_on_server()) == (0, 0)
+    assert (succeed(tool, "status", "--json")["write_quorum"], k_on_server(tool, state)) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("engine", "fault"),
+    [("kv", "crash"), ("postgres", "crash"), ("mariadb", "freeze"), ("mysql", "kill")],
+)
+def test_failover_uses_the_k_in_force(tool, state, require_server, engine, fault):
+    if engine != "kv":
+        require_server(engine)
+    succeed(tool, "up", "--engine", engine, "--followers=2", "--k=1")
+    set_k0_on_server(tool, state)
+    if fault == "crash":
+        crash_leader()
+    else:
+        succeed(tool, "node", fault, "leader")
+    assert "k=0" in refuse(tool, "failover", "--yes")
+    assert succeed(tool, "failover", "--force", "--yes", "--json")["promotion"]["may_have_lost"]
+
+
+@pytest.mark.parametrize(("engine", "is_known"), [("postgres", True), ("mariadb", False)])
+@pytest.mark.usefixtures("state")
+def test_failover_says_if_the_k_in_force_is_unknown(tool, require_server, engine, is_known):
+    require_server(engine)
+    succeed(tool, "up", "--engine", engine, "--followers=2", "--k=1")
+    succeed(tool, "node", "kill", "leader")
+    first = succeed(tool, "failover", "--yes", "--json")["promotion"]
+    assert first["may_have_lost"] == ""
+    succeed(tool, "node", "start", "leader")
+    succeed(tool, "node", "freeze", first["leader"])
+    succeed(tool, "node", "thaw", first["leader"])
+    crash_leader()
+    assert ("is unknown" not in succeed(tool, "failover", "--dry-run")) == is_known
+    second = succeed(tool, "failover", "--yes", "--json")
+    assert second["promotion"]["write_quorum"] == 1
+    assert (not second["reason"], not second["promotion"]["may_have_lost"]) == (is_known, is_known)
+
+
+def test_switchover_ends_if_the_k_in_force_changes_after_its_plan(tool, state, require_server):
+    require_server("postgres")
+    succeed(tool, "up", "--engine", "postgres", "--followers=1", "--k=1")
+    with lookup.current().administer() as administration:
+        plan = administration.plan_failover(FailoverRequest(target="follower1"))
+        set_k0_on_server(tool, state)
+        with pytest.raises(ClusterError, match="has changed since the failover was planned"):
+            plan.decision.execute()
+
+
+@pytest.mark.usefixtures("state")
+def test_run_that_loses_its_leader_leaves_its_k_in_force(tool, require_server):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers=2", "--k=1")
+    plan = succeed(tool, "failover", "--to", "follower1", "--dry-run")
+    with suppress(ClusterError), lookup.current().borrow(ClusterContext()) as cluster:
+        cluster.set_quorum(0)
+        crash_leader()
+    assert "with k=0" in refuse(tool, "failover", "--yes")
+    assert "Writes that waited for fewer than 1 replica can be lost" in plan

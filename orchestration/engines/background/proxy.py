@@ -31,7 +31,14 @@ from orchestration.system.network import HOST
 CONNECT_TIMEOUT_S = 5.0
 # Longer than an election or the copy of a node's data.
 CALL_TIMEOUT_S = 120.0
-_TIMEOUTS_S = {"status": 30.0, "start": 600.0, "stop": 600.0, "compare": 600.0}
+_TIMEOUTS_S = {
+    "status": 30.0,
+    "start": 600.0,
+    "stop": 600.0,
+    "compare": 600.0,
+    "confirm_quorum": 30.0,
+    "pin_quorum": 10.0,
+}
 
 
 class ClusterProxy(Cluster):

@@ -248,6 +248,8 @@ class Supervisor:
         quorum = self._cluster.quorum()
         is_changeable = self._engine.axis == "k" and not quorum.is_fixed
         if is_changeable and k != quorum.k and isinstance(self._cluster, SetsQuorum):
+            if not isinstance(self._cluster, ElectsLeader):
+                self._cluster.check()  # a failover needs the k with which the leader failed
             self._cluster.set_quorum(k)
 
 

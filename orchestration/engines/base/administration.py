@@ -30,6 +30,7 @@ from orchestration.engines.interface.administration import (
     StatusReport,
 )
 from orchestration.engines.interface.capabilities import (
+    ConfirmsQuorum,
     PrefersFollower,
     ShowsQuorum,
     quorum_setting_of,
@@ -202,14 +203,14 @@ class ClusterAdministration(Administration):
                 f"`quorumeter watch` does not apply to {self._engine.name}. "
                 f"{self._engine.manual.next_leader}"
             )
-        status = status_of(self._cluster)
+        status, _ = self._status_and_doubt()
         if leader := _working_leader(status):
             return LeaderPresent(leader.name, f"Current {self._leader_noun}: {leader.name}.")
         propose = partial(self._propose, status, FailoverRequest(), None)
         return LeaderMissing(f"No {self._leader_noun} is available.", propose)
 
     def plan_failover(self, request: FailoverRequest) -> FailoverPlan:
-        status = status_of(self._cluster)
+        status, doubt = self._status_and_doubt()
         self._check_quorum(request.quorum, status)
         if OWN_RULE in self._engine.promotes and not status.leader_url and request.target is None:
             status = self._wait_for_election()
@@ -229,9 +230,10 @@ class ClusterAdministration(Administration):
                 f"{self._engine.manual.next_leader} {advice}"
             )
         else:
-            explanation = self._explain(status, request)
+            explanation = self._explain(status, request, doubt)
             decision = self._propose(status, request, target)
         candidate = target.name if target and isinstance(decision, Proposal) else ""
+        reason = (decision.risk or doubt) if isinstance(decision, Proposal) else decision.reason
         return FailoverPlan(
             nodes=replace(self._table(status), candidate=candidate),
             decision=decision,
@@ -239,9 +241,16 @@ class ClusterAdministration(Administration):
             document={
                 **self._document(status),
                 "candidate": candidate or None,
-                "reason": decision.risk if isinstance(decision, Proposal) else decision.reason,
+                "reason": reason,
             },
         )
+
+    def _status_and_doubt(self) -> tuple[ClusterStatus, str]:
+        """Return the status with the k in force, or with the last known k and a clause on that."""
+        is_known = not isinstance(self._cluster, ConfirmsQuorum) or self._cluster.confirm_quorum()
+        status = status_of(self._cluster)
+        k = status.quorum.k
+        return status, "" if is_known or not k else wording.unknown_quorum(self._engine, k)
 
     def _wait_for_election(self) -> ClusterStatus:
         timeout_s = 2 * self._engine.election_s + ELECTION_MARGIN_S
@@ -271,11 +280,15 @@ class ClusterAdministration(Administration):
             and node.detail != MISSED_FAILOVER
         ]
 
-    def _explain(self, status: ClusterStatus, request: FailoverRequest) -> list[str]:
+    def _explain(self, status: ClusterStatus, request: FailoverRequest, doubt: str) -> list[str]:
         lines = [
             f"A safe failover requires a {self._follower_noun} that has every acknowledged write.",
             wording.reachable_followers(self._engine, *self._follower_counts(status)),
         ]
+        if doubt:
+            lines.append(f"This failover may lose data: {doubt}.")
+        if self._engine.quorum_is_of == "client" and status.quorum.k:
+            lines.append(wording.quorum_of_clients(self._engine, status.quorum.k))
         (old,) = filter(self._is_or_was_last_leader, status.nodes)
         if _working_leader(status):
             lines.append(f"{old.name} will be killed, and restarted as a {self._follower_noun}.")
@@ -363,9 +376,9 @@ class ClusterAdministration(Administration):
         k = _next_quorum(planned, request)
         is_switchover = _working_leader(planned) is not None
         with self._locked():
-            if cluster.leader_url != old_url or _summary(status_of(self._cluster)) != _summary(
-                planned
-            ):
+            status, doubt = self._status_and_doubt()
+            is_as_planned = (status.quorum, _summary(status)) == (planned.quorum, _summary(planned))
+            if cluster.leader_url != old_url or not is_as_planned:
                 raise ClusterError(
                     "The state of the nodes has changed since the failover was planned. Nothing "
                     "was changed. Run the command again."
@@ -400,7 +413,8 @@ class ClusterAdministration(Administration):
             details.append("A test write was acknowledged.")
         if not is_switchover:
             details.append(f"Restart {old_name} with `quorumeter node start {old_name}`.")
-        data_loss = f"Acknowledged writes may have been lost: {risk}." if risk else ""
+        cause = risk or doubt
+        data_loss = f"Acknowledged writes may have been lost: {cause}." if cause else ""
         return FailoverResult(
             leader=leader,
             headline=f"New {self._leader_noun}: {leader} (k={k}).",

@@ -30,6 +30,21 @@ def risk_of_loss(engine: Engine, reachable: int, followers: int, required: int) 
     return ""
 
 
+def unknown_quorum(engine: Engine, last_k: int) -> str:
+    """Why a promotion can lose writes although enough followers are reachable, as a clause."""
+    return (
+        f"the k in force when the old {engine.leader_noun} failed is unknown, and may have been "
+        f"lower than the last known k={last_k}"
+    )
+
+
+def quorum_of_clients(engine: Engine, k: int) -> str:
+    return (
+        "Each client chooses its write quorum. Writes that waited for fewer than "
+        f"{count(k, engine.follower_noun)} can be lost."
+    )
+
+
 def quorum_afterward(engine: Engine, followers: int, k: int) -> str:
     quorum, leader = f"After the failover, k={k}.", engine.leader_noun
     failures = guarantees(Layout([""] * followers), k).failures_without_loss

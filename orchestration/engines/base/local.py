@@ -92,6 +92,7 @@ class LocalCluster(BaseCluster):
         self._left_behind: set[str] = set()
         self._rejoining: set[str] = set()
         self._k = 0
+        self._is_k_pinned = False
         self._preferred: str | None = None
         self._links: DelayedLinks | None = None
         self._relay_ms = 0.0
@@ -256,7 +257,7 @@ class LocalCluster(BaseCluster):
 
     def lead(self, url: str) -> None:
         former, self._leader = self._leader, [node.url for node in self._nodes].index(url)
-        self._is_leader_cut_off = False
+        self._is_leader_cut_off = self._is_k_pinned = False
         if former != self._leader and not self.rejoins_by_itself:
             # A promotion links the followers that respond to the new leader, and no other node.
             self._left_behind |= {
@@ -332,10 +333,28 @@ class LocalCluster(BaseCluster):
         return Quorum(self._k, self.spec.followers)
 
     def adopt_quorum(self) -> None:
-        """Take over a k that a user has set on the leader. If that is down, the last k remains."""
-        with suppress(ClusterError):
+        """Take over a k that a user has set on the leader. If it is unknown, the last k remains."""
+        self.confirm_quorum()
+
+    def confirm_quorum(self) -> bool:
+        k: int | None
+        try:
             self.refuse_if_frozen(self.leader_url)
-            self._k = min(self._quorum_on_leader(), self.spec.followers)
+            k = self._quorum_on_leader()
+        except ClusterError:
+            k = self._k if self._is_k_pinned else self._quorum_of_failed_leader()
+        else:
+            self._is_k_pinned = False
+        if k is not None:
+            self._k = min(k, self.spec.followers)
+        return k is not None
+
+    def pin_quorum(self, *, is_on: bool) -> None:
+        self._is_k_pinned = is_on
+
+    def _quorum_of_failed_leader(self) -> int | None:
+        """An engine whose leader has the setting reads it from its files, or returns None."""
+        return self._k
 
     def _quorum_on_leader(self) -> int:
         """An engine whose leader has the setting reads it there."""

@@ -1,12 +1,13 @@
 """The actions of ``quorumeter node`` and of the live page. Each begins or ends a fault."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Final, Literal, NamedTuple
 
 from orchestration.engines.base.derived_status import status_of
 from orchestration.engines.base.faults import begin, end
 from orchestration.engines.base.local import MISSED_FAILOVER
-from orchestration.engines.interface.capabilities import InjectsFaults, SlowsDisks
+from orchestration.engines.interface.capabilities import ConfirmsQuorum, InjectsFaults, SlowsDisks
 from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.status import ClusterStatus, Node, NodeState
@@ -89,8 +90,24 @@ def apply_action(action: str, cluster: Cluster, name: str) -> str:
         cluster.slow_disk(name, SYNC_DELAY_MS if begins else 0)
     else:
         _require_running(node, may_be_frozen=fault != "isolate")
-        (begin if begins else end)(fault, cluster, node)
+        is_leader_affected = fault != "isolate" and node.url == cluster.leader_url
+        with _tracking_quorum(cluster, stops=begins) if is_leader_affected else nullcontext():
+            (begin if begins else end)(fault, cluster, node)
     return outcome.format(name=name)
+
+
+@contextmanager
+def _tracking_quorum(cluster: Cluster, *, stops: bool) -> Iterator[None]:
+    """Surrounds stopping or resuming the leader, so that a failover knows the k that it had."""
+    if not isinstance(cluster, ConfirmsQuorum):
+        yield
+        return
+    is_confirmed = False
+    with suppress(ClusterError):  # a busy supervisor must not prevent the action
+        is_confirmed = stops and cluster.confirm_quorum()
+    yield
+    with suppress(ClusterError):
+        cluster.pin_quorum(is_on=is_confirmed)
 
 
 def left_behind(status: ClusterStatus) -> list[str]:

@@ -47,6 +47,20 @@ class AdoptsQuorum(Protocol):
 
 
 @runtime_checkable
+class ConfirmsQuorum(Protocol):
+    """A cluster that remembers k, although a user may change it on the leader."""
+
+    def confirm_quorum(self) -> bool:
+        """Update `Cluster.quorum` to the k in force, and return whether that could be established.
+
+        For a leader that is down, this is the k with which it stopped.
+        """
+
+    def pin_quorum(self, *, is_on: bool) -> None:
+        """Note whether the leader has been stopped since just after k was last confirmed."""
+
+
+@runtime_checkable
 class Promotes(Protocol):
     """A cluster whose leader can be replaced."""
 

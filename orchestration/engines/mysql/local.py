@@ -151,6 +151,9 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         with self._changing_quorum(k):
             self.apply_quorum(k)
 
+    def _quorum_of_failed_leader(self) -> int | None:
+        return None  # SET GLOBAL changes only the server's memory
+
     def run_script(self, path: Path) -> None:
         options = ("--batch", "--default-character-set=utf8mb4", f"--database={LOCAL_DATABASE}")
         command = [*self._client(self.client_program, self.leader_url), *options]

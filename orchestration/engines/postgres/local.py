@@ -62,6 +62,9 @@ DUMPED_TABLE = re.compile(rb"\nCOPY (.+?) \(.*\) FROM stdin;")
 # In a server's log.
 REJECTED_WRITE = re.compile(rb"ERROR:  cannot execute .* in a read-only transaction")
 CANCELED_COMMIT = re.compile(rb"WARNING:  canceling (the )?wait for synchronous replication")
+CHANGED_SETTING = re.compile(
+    rf'LOG: .*parameter "{SETTING}" (?:changed to "(?P<value>.*)"|removed from)'.encode()
+)
 
 
 def _end_server(server: psutil.Process) -> None:
@@ -142,6 +145,19 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
     def _quorum_on_leader(self) -> int:
         return quorum_of(self._ask(self.leader_url, f"SHOW {SETTING}")[0][0])
+
+    def _quorum_of_failed_leader(self) -> int | None:
+        """Read the log, because the configuration files may have edits that were never loaded."""
+        leader = self.nodes[self._leader]
+        setting = b""  # as in every server when it starts
+        try:
+            with self.log_of(leader.node_id).open("rb") as log:
+                log.seek(leader.log_start)
+                for change in filter(None, map(CHANGED_SETTING.search, log)):
+                    setting = change["value"] or b""
+        except OSError:
+            return None
+        return quorum_of(setting.decode(errors="replace"))
 
     def run_script(self, path: Path) -> None:
         run_psql(self.program, self.leader_url, self.secret, path)
