@@ -17,9 +17,9 @@ def is_much_slower(wait_ms: float, usual_ms: float) -> bool:
 
 
 def staging_command(engine: Engine, manager: str = "") -> str:
-    """Return the sweep of the user's application, with placeholders in capitals."""
-    if engine.axis == "size":  # an existing cluster has only one k
-        return f"quorumeter sweep --engine {engine.name} --app CMD -f FILE --rate N"
+    """Return the sweep of the user's application, with placeholders in capitals, or ""."""
+    if engine.axis == "size":  # k follows from the number of members, which no sweep can change
+        return ""
     command = "quorumeter sweep --attach URL -f FILE --rate N"
     is_managed = engine.agent_of or (manager and not service_named(manager))
     if is_managed or engine.quorum_is_of == "client":
@@ -28,8 +28,8 @@ def staging_command(engine: Engine, manager: str = "") -> str:
 
 
 def not_measured(engine: Engine, manager: str = "") -> str:
-    command = code(staging_command(engine, manager))
-    return f"Not measured for your application. In staging, run {command}."
+    text, command = "Not measured for your application.", staging_command(engine, manager)
+    return f"{text} In staging, run {code(command)}." if command else text
 
 
 def more_connections(commits_per_s: float, added_ms: float) -> str:

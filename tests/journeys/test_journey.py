@@ -64,6 +64,7 @@ def test_journey(deployment, tmp_path):
 
 
 def check_statements(lines, patterns):
+    patterns = patterns | {"Capacity": "^Not measured for your application"}
     assert lines.keys() == patterns.keys() | MEASURED_LINES, "every line must be checked"
     for name, pattern in patterns.items():
         assert re.search(pattern, lines[name]), lines[name]

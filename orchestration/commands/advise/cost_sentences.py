@@ -157,10 +157,11 @@ def capacity_section(option: Option, advice: Advice) -> Iterator[Passage]:
         if (rate := advice.conditions.writes_per_s) and not advice.in_force.get(engine.name):
             sentences.append(capacity.more_connections(rate, added.value))
         sentences.append(capacity.commit_limit(added.value, has_row_locks=engine.has_row_locks))
-    sentences.append(
-        "To measure your application, run this on a staging system with the same network delays "
-        "and connection pool. FILE is a locustfile that has the application as its `host`, and N "
-        "is your peak rate in tasks per second. Then pass the sweep's folder to `advise`."
-    )
-    command = capacity.staging_command(engine, _manager(option, advice))
+    if command := capacity.staging_command(engine, _manager(option, advice)):
+        sentences.append(
+            "To measure your application, run this on a staging system with the same network "
+            "delays and connection pool. FILE is a locustfile that has the application as its "
+            "`host`, and N is your peak rate in tasks per second. Then pass the sweep's folder to "
+            "`advise`."
+        )
     yield Passage(" ".join(sentences), command, "sh")

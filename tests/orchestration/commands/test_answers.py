@@ -110,7 +110,8 @@ def test_no_limit_that_the_sweep_breaches_is_met_in_the_advice(name):
         for check in evaluate(limit, configurations, sweep.rows).checks
     }
     assert ("breached", "met") not in pairs
-    assert "breached" in {status for status, _ in pairs}
+    decides_nothing = name == "locustfile-busy-overload"
+    assert any(status == "breached" for status, _ in pairs) != decides_nothing
 
 
 def test_busy_machine_does_not_breach_what_the_idle_one_meets():

@@ -72,10 +72,10 @@ def test_without_requirements_the_smallest_k_without_data_loss_is_chosen():
     page = document(advised, "")
     assert "(k=1)" in page.sentence
     results = memo_of(advised).results
-    assert [*results] == ["Cost", "Benefit", "Downtime", "After a failover", "New risk"]
+    assert [*results] == ["Cost", "Capacity", "Benefit", "Downtime", "After a failover", "New risk"]
     assert "+13.4 ms" in results["Cost"]
     assert re.findall(r"\d+ of \d+", results["Benefit"]) == ["0 of 60", "60 of 60"]
-    assert "4.9%" in page.table.rows[1][3]
+    assert "≤ 4.9%" in memo_of(advised)["Failovers at each k"]
 
 
 def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
@@ -533,9 +533,9 @@ def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, def
 
 def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
     advised = advice_for("postgres")
-    limit = f"about {1_000 / advised.options[1].latency.cost_ms.mean:.0f} commits per second"
-    assert limit in memo_of(advised)["Row locks"]
-    assert "Row locks" not in memo_for("valkey").sections
+    limit = f"one row can commit at most {1_000 / advised.options[1].latency.cost_ms.mean:.0f} times per second"
+    assert limit in memo_of(advised)["Capacity"]
+    assert "one row" not in memo_for("valkey")["Capacity"]
 
 
 def test_memo_says_which_settings_the_failovers_did_not_have():
@@ -703,7 +703,7 @@ def test_page_shows_zone_failures_and_forced_promotions():
     advised = with_rounds(rounds, 2)
     page = document(advised, "")
     assert 0.25 in [bars[0].get_width() for bars in page.chart.draw().axes[1].containers]
-    assert page.table.rows[2][4] == "15 of 60"
+    assert "| 15 of 60 |" in memo_of(advised)["Failovers at each k"]
     assert "zone failures" not in memo_of(advised)["Not tested"]
 
 

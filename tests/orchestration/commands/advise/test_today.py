@@ -1,8 +1,6 @@
 """The memo describes the change from today's setting, and claims only what its runs can show."""
 
 import re
-import shlex
-from pathlib import Path
 
 import pytest
 
@@ -10,11 +8,9 @@ from orchestration.cli.main import run
 from orchestration.commands.estimate.clients import Pool
 from orchestration.commands.estimate.results import Activity
 from orchestration.engines.interface.observer import Listing, Selection
-from orchestration.engines.interface.registry import find
-from orchestration.report.capacity import staging_command
+from tests.orchestration.commands.advise.local_runs import write_losses
 from tests.orchestration.commands.advise.test_rate import BACKLOG, scheduled
 from tests.orchestration.commands.advise.test_unknown import sweep as synthetic_sweep
-from tests.orchestration.engines.runbooks.following import HOSTED_USER
 from tests.orchestration.report import simulated_custom
 
 ANY_1, ANY_2 = Listing(1, ("s1", "s2")), Listing(2, ("s1", "s2"))
@@ -49,6 +45,7 @@ def pool_of(connections, busy=0.5):
 )
 def test_only_a_requirement_lowers_k(tmp_path, answer, engine, revealed):
     synthetic_sweep(tmp_path, revealed | {"followers": 2}, (0, 1, 2), engine=engine)
+    write_losses(tmp_path / "chaos" / "2", 60, engine=engine, followers=2, ack="fsync")
     kept, lowered = answer(), answer("--require", "lost=0")
     assert (kept.code, kept.advice["chosen"]) == (0, {engine: 2})
     assert "k=1: it is weaker than today's k=2" in kept.memo["Other values of k"]
@@ -79,6 +76,7 @@ def test_k_that_was_lower_while_a_standby_was_down_is_not_todays(reports, answer
 @pytest.mark.parametrize("names", ["ANY 1 (s2)", "FIRST 1 (s2, s1)"])
 def test_sweep_of_all_standbys_only_bounds_the_cost_of_a_shorter_list(reports, answer, names):
     reports.sweep(**having(1, names))
+    reports.chaos()
     memo = answer().memo
     assert re.search(r"\+40\.0 ms.*as at k=2", memo.results["Cost"])
     assert "`--k 0,1`" in memo.answer
@@ -134,13 +132,6 @@ def test_cloudnativepg_keeps_the_condition_for_a_failover(reports, answer):
     memo = answer().memo
     for text in (memo.results["Benefit"], memo["Data loss (RPO)"]):
         assert re.search("must reach both standbys.*`failoverQuorum: true`", text)
-
-
-@pytest.mark.parametrize("engine", ["etcd", "nats"])
-def test_command_for_an_engine_without_k_is_accepted(engine):
-    Path("FILE").write_text(HOSTED_USER.format(port=1))
-    command = staging_command(find(engine)).replace(" N", " 5")
-    assert run([*shlex.split(command)[1:], "--dry-run"]) == 0
 
 
 @pytest.mark.usefixtures("no_charts")
