@@ -215,9 +215,8 @@ def calibrate(
     },
     terms={
         "Metrics for --require": {
-            "mean, p50, p95, p99": "Latency as in a sweep's --threshold, such as p99<80ms, also "
-            "with max or any other percentile. Without `of`, the request that slows most must "
-            "meet the limit too.",
+            "mean, p50, p95, p99": "Any latency that a sweep's --threshold accepts. Without `of`, "
+            "it also applies to the request that slows most, as in p99<80ms.",
             "errors": "Failed requests in the sweep, as in errors<1%.",
             "rate": "Maximum throughput, as in rate>2000/s.",
             "downtime": "The database's longest downtime (RTO) in drills or chaos "

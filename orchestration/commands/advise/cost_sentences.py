@@ -70,6 +70,7 @@ def _added_latency(option: Option, measured: Option, added: Figure, advice: Advi
     if measured.latency is None:
         return f"{bound} {ms(added.value, sign=True)} for each commit (median, from live traffic)"
     amount, request = _in_ms(added, sign=True), advice.requests.get(measured.engine)
+    is_simulated = measured.engine in advice.simulated
     if measured.load:
         text = f"Median latency {amount}"
         if request:
@@ -80,9 +81,11 @@ def _added_latency(option: Option, measured: Option, added: Figure, advice: Advi
         text = f"{bound} {amount} for {code(shortened(request))} (mean)"
     else:
         text = f"{bound} {amount} per write (median)"
-    if rate := load.load_in_words(measured, advice.workloads):
+    # A built-in load on simulated links is not the user's, and is among the sweep's conditions.
+    rate = load.load_in_words(measured, advice.workloads)
+    if rate and (measured.engine in advice.workloads or not is_simulated):
         text += f" at {rate}"
-    text += " with simulated delays" if measured.engine in advice.simulated else " in the sweep"
+    text += " with simulated delays" if is_simulated else " in the sweep"
     if base_k := min(each.k for each in advice.options_of(measured.engine) if each.latency):
         text += f" compared with k={base_k}"
     return text

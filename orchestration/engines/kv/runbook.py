@@ -65,11 +65,9 @@ def _lowering(policy: Policy) -> str:
     lowest_k = fewest - 1
     if lowest_k >= policy.k or not policy.k:
         return ""
-    effect = "Writes then have fewer copies" if lowest_k else "Another failure can then lose writes"
-    return (
-        "The new leader waits for at most the followers that it has, so a failover with "
-        f"{count(fewest, 'reachable node')} lowers k to {lowest_k}. {effect}, until nodes return."
-    )
+    nodes = count(fewest, "reachable node")
+    text = f"A failover with only {nodes} lowers k to {lowest_k} until others return."
+    return text if lowest_k else f"{text} Another failure can then lose writes."
 
 
 def _restore_quorum(k: int) -> Step:

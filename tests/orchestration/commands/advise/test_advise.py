@@ -533,7 +533,8 @@ def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, def
 
 def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
     advised = advice_for("postgres")
-    limit = f"one row can commit at most {1_000 / advised.options[1].latency.cost_ms.mean:.0f} times per second"
+    mean_ms = advised.options[1].latency.cost_ms.mean
+    limit = f"one row can commit at most {1_000 / mean_ms:.0f} times per second"
     assert limit in memo_of(advised)["Capacity"]
     assert "one row" not in memo_for("valkey")["Capacity"]
 

@@ -1,6 +1,5 @@
 """The memo holds only up to the load at which the user's own workload was measured."""
 
-import json
 import re
 import shlex
 
@@ -12,14 +11,8 @@ from orchestration.findings.configurations import configurations_of
 from orchestration.findings.threshold_results import evaluate_all
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
 from tests.orchestration.report import simulated_custom
-
-BACKLOG = {
-    "stamp": "saturated",
-    "reason_code": "backlog",
-    "reason_values": {"growth": 60, "open": 70},
-}
-FASTEST_MS = {"GET /products": 0, "POST /cart": 4, "POST /checkout": 20}
 
 
 @pytest.fixture
@@ -29,20 +22,6 @@ def reports(tmp_path):
 
 def paced(reports, custom=simulated_custom.LOCUSTFILE):
     return reports.sweep(custom, url="", row={"offered_rate": 6.3, "achieved_rate": 6.3})
-
-
-def scheduled(reports, rate, behind=(), custom=simulated_custom.LOCUSTFILE):
-    """Three trials of k=0 to 2, in which each task sends two requests."""
-    row = {"rate": rate, "users": None, "offered_rate": 2 * rate, "achieved_rate": 2 * rate}
-    row["tasks"] = {"users": 20, "due": {"Customer": 1_050}}
-    name = reports.sweep(custom, url="", row=row)
-    path = reports.root / name / "trials.jsonl"
-    trials = [json.loads(line) for line in path.read_text().splitlines()]
-    for trial in trials:
-        trial["fastest_ms"] = {request: 3 + trial["k"] * ms for request, ms in FASTEST_MS.items()}
-        trial.update(dict(behind).get(trial["k"], {}))
-    path.write_text("".join(f"{json.dumps(trial)}\n" for trial in trials))
-    return name
 
 
 def overloaded(reports, rate):

@@ -9,8 +9,8 @@ from orchestration.commands.estimate.clients import Pool
 from orchestration.commands.estimate.results import Activity
 from orchestration.engines.interface.observer import Listing, Selection
 from tests.orchestration.commands.advise.local_runs import write_losses
-from tests.orchestration.commands.advise.test_rate import BACKLOG, scheduled
-from tests.orchestration.commands.advise.test_unknown import sweep as synthetic_sweep
+from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
+from tests.orchestration.commands.advise.sweeps import sweep as synthetic_sweep
 from tests.orchestration.report import simulated_custom
 
 ANY_1, ANY_2 = Listing(1, ("s1", "s2")), Listing(2, ("s1", "s2"))
@@ -45,8 +45,9 @@ def pool_of(connections, busy=0.5):
 )
 def test_only_a_requirement_lowers_k(tmp_path, answer, engine, revealed):
     synthetic_sweep(tmp_path, revealed | {"followers": 2}, (0, 1, 2), engine=engine)
+    kept = answer()
     write_losses(tmp_path / "chaos" / "2", 60, engine=engine, followers=2, ack="fsync")
-    kept, lowered = answer(), answer("--require", "lost=0")
+    lowered = answer("--require", "lost=0")
     assert (kept.code, kept.advice["chosen"]) == (0, {engine: 2})
     assert "k=1: it is weaker than today's k=2" in kept.memo["Other values of k"]
     assert (lowered.code, lowered.advice["chosen"]) == (0, {engine: 1})

@@ -3,16 +3,14 @@
 import json
 import re
 
-import msgspec
 import pytest
 
 from orchestration.cli.main import run
 from orchestration.commands.drill import records
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Server
-from orchestration.engines.interface.spec import Attached, ClusterSpec
-from tests.orchestration.commands.advise.folders import URL
 from tests.orchestration.commands.advise.local_runs import write_losses
+from tests.orchestration.commands.advise.sweeps import attached, sweep
 from tests.orchestration.report import simulated, simulated_search
 
 RDS = {"cluster_id": "7", "manager": "rds", "followers": None}
@@ -25,26 +23,6 @@ AZURE = {
 }
 WITHOUT_STANDBY = RDS | {"manager": "azure"}
 CLAIMS = re.compile(r"(?i)\basync|any failover can lose|standby and the primary have|--set-quorum")
-
-
-def attached(revealed, quorums=(0,), engine="postgres", ack="fsync", names=()):
-    followers = 1 if revealed.get("manager") == "azure" else 2
-    spec = ClusterSpec(engine=engine, followers=followers, location=Attached(URL))
-    return {
-        "engine": engine,
-        "followers": spec.followers,
-        "ack": ack,
-        "follower_names": names,
-        "clusters": [msgspec.to_builtins(spec)],
-        "scenario": {"workload": "writes", "quorums": quorums},
-        "revealed": revealed,
-    }
-
-
-def sweep(root, revealed, quorums=(0,), name="sweep/01", **cluster):
-    manifest = attached(revealed, quorums, **cluster)
-    rows = [row | {"ack": manifest["ack"]} for row in simulated.sweep(quorums, n=2)]
-    return simulated.write_run(root / name, rows, run=name, planned_trials=len(rows), **manifest)
 
 
 @pytest.mark.parametrize(("revealed", "words"), [(RDS, "Amazon RDS"), (ALONE, "visible standby")])
