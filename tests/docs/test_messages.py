@@ -75,7 +75,8 @@ TYPED = {
 @pytest.mark.parametrize("line", sorted(TYPED - {FILLED_IN} - MENTIONED - HELP))
 def test_every_command_that_is_to_be_typed_is_understood(line):
     """By the parser itself, with its values."""
-    url = rf"NODE_URL|\$\w*URL|(?<=--attach ){FILLED_IN}"
+    url = rf"NODE_URL|\$\w*URL|(?<=--attach )(?:URL|{FILLED_IN})"
+    line = line.replace("--rate N", "--rate 10")
     name, *arguments = shlex.split(re.sub(url, "http://127.0.0.1:8000", line))
     cli.commands[name].make_context(name, arguments)
 

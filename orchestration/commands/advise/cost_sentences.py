@@ -162,9 +162,9 @@ def capacity_section(option: Option, advice: Advice) -> Iterator[Passage]:
         sentences.append(capacity.commit_limit(added.value, has_row_locks=engine.has_row_locks))
     if command := capacity.staging_command(engine, _manager(option, advice)):
         sentences.append(
-            "To measure your application, run this on a staging system with the same network "
-            "delays and connection pool. FILE is a locustfile that has the application as its "
-            "`host`, and N is your peak rate in tasks per second. Then pass the sweep's folder to "
+            "To measure your application, run this on a staging system with the same replication "
+            "settings, network delays and connection pool. FILE is a locustfile that has the "
+            "application as its `host`, and N is your peak rate in tasks per second. Then repeat "
             "`advise`."
         )
     yield Passage(" ".join(sentences), command, "sh")

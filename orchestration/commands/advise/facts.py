@@ -113,7 +113,7 @@ def facts_of(option: Option, advice: Advice) -> Facts:
     noun = workload.noun if workload else "request"
     load = same_cost.load if same_cost else None
     is_above_load = load is not None and (advice.conditions.writes_per_s or 0.0) > load.rate
-    estimated = option.estimated
+    estimated = same_cost.estimated if same_cost else None
     is_in_force = 0 < option.k == advice.in_force.get(option.engine)
     return Facts(
         load=load,
@@ -129,7 +129,7 @@ def facts_of(option: Option, advice: Advice) -> Facts:
         has_new_failures=bool(
             swept and baseline and often_failing(swept) - often_failing(baseline)
         ),
-        blocks_commits=estimated is not None and estimated.hangs,
+        blocks_commits=option.estimated is not None and option.estimated.hangs,
         has_too_few_faults=option.outcome is not None and option.outcome.has_too_few_faults,
         is_loss_bound_tight=bound is not None and bound.most <= TIGHT_LOSS_BOUND,
         problem=_problem_of(option.outcome),

@@ -1,11 +1,14 @@
 """Relates the advice to the write quorum that the user's cluster has today; pure."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from orchestration.commands.advise.stored import Origin
+from orchestration.commands.advise.selection import Subject
+from orchestration.commands.advise.stored import Origin, origin_of
 from orchestration.commands.advise.summary import MISSED, Advice, Option
+from orchestration.commands.estimate.sentences import shortage
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.runbook import Policy, runbook_of
+from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count
 
@@ -29,7 +32,11 @@ def quorum_in_force(history: Sequence[Origin], followers: int) -> int | None:
 def _quorum_in(reading: Revealed, engine_name: str, followers: int) -> int | None:
     engine = recorded_engine(engine_name)
     policy = Policy(
-        engine=engine, k=1, followers=followers, ack=next(iter(engine.acks)), readings=(reading,)
+        engine=engine,
+        k=1,
+        followers=followers,
+        ack=next(iter(engine.acks), ""),
+        readings=(reading,),
     )
     configured = runbook_of(policy).configured_k
     return reading.quorum if configured is None else configured
@@ -41,6 +48,24 @@ def least_quorum(options: Sequence[Option], advice: Advice) -> int:
         if option.k == advice.in_force.get(option.engine):
             return 0 if advice.conditions.requirements or option.sustains == MISSED else option.k
     return 0
+
+
+def production_warnings(subject: Subject, k: int) -> Iterator[str]:
+    """A sweep in staging outranks an estimate of production, but must not hide what that saw."""
+    if not (subject.sweep and (estimate := subject.unused_estimate)):
+        return
+    name, seen = literal(estimate.run), estimate.revealed
+    production, swept = origin_of(estimate), origin_of(subject.sweep)
+    is_elsewhere = production.identity.address != swept.identity.address
+    if is_elsewhere and seen.quorum and (k < seen.quorum or k != swept.readings[0].quorum):
+        yield (
+            f"{name} saw k={seen.quorum} in force at another address, and this memo's steps can "
+            "weaken that setting. For that cluster's memo, pass the estimate's folder."
+        )
+    if is_elsewhere or production.timestamp > swept.timestamp:
+        for quorum in estimate.estimate.quorums:
+            if quorum.k == k and (text := shortage(k, quorum.consequences.demand)):
+                yield f"{name}: {text}"
 
 
 def given_up(option: Option, advice: Advice) -> str:

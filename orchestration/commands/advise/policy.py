@@ -87,7 +87,7 @@ def last_seen_setting(engine: str, cluster: ExistingCluster) -> str:
         engine=configured,
         k=0,
         followers=max(reading.followers or 0 for reading in cluster.readings),
-        ack=next(iter(configured.acks)),
+        ack=next(iter(configured.acks), ""),
         is_existing=True,
         readings=(*cluster.readings,),
         initial_readings=(*cluster.initial_readings,),
@@ -131,5 +131,7 @@ def recommended_ack(engine: Engine, measured: str | None, k: int, followers: int
     if engine.needs_majority:
         return "majority" if measured == "majority" or k <= majority_quorum(followers) else "fsync"
     weakest_first: list[str] = [*engine.all_acks]
+    if not weakest_first:  # the engine is not installed
+        return measured or ""
     enough = weakest_first[weakest_first.index(engine.default_ack or weakest_first[0]) :]
     return measured if measured and measured in enough else enough[0]

@@ -168,9 +168,15 @@ class _Checker:
             return None
         if Source.DRILL in self._refuting_sources:
             return _Check(UNKNOWN, "not tested, and another k lost data despite its guarantee")
-        if self._coverage.has_chaos:
+        if self._coverage.has_chaos and not self._is_kept_above_tested_k():
             return self._too_few_failovers(self._reasons.not_tested())
         return None
+
+    def _is_kept_above_tested_k(self) -> bool:
+        option = self._option
+        weaker = [each for each in self._advice.options_of(option.engine) if 0 < each.k < option.k]
+        is_kept = option.k == self._advice.in_force.get(option.engine)
+        return is_kept and not self._refuting_sources and any(each.is_tested for each in weaker)
 
     def _too_few_failovers(self, why: str) -> _Check:
         return _Check(UNKNOWN, why, lacks_failovers=not self._refuting_sources)
@@ -221,6 +227,11 @@ class _Checker:
         else:
             check = self._compare_load(requirement) or self._compare(requirement)
         if requirement.is_of_trials and check.answer == MISSED and self._facts.is_cost_too_high:
+            # The cost of the fastest k followers is a lower bound, and can still rule k out.
+            fastest = replace(self._option, candidates=self._option.k)
+            at_best = _Checker(fastest, self._advice, self._coverage, self._reasons)
+            if (missed := at_best.check(requirement)).answer == MISSED:
+                return missed
             check = _Check(UNKNOWN, how_to_price_list(self._option))
         return _Check(check.answer, f"{literal(requirement.text)}: {check.why}")
 
@@ -262,7 +273,8 @@ class _Checker:
         if figure is None or status == "unknown":
             return _Check(UNKNOWN, self._reasons.how_to_sweep(requirement, tested))
         # A threshold accepts a single trial as a quick check, but a memo must not rest on one.
-        if requirement.is_response_time and figure.is_bounded and not figure.has_interval:
+        needs_interval = requirement.is_response_time and requirement.quantity != "max"
+        if needs_interval and figure.is_bounded and not figure.has_interval:
             return _Check(UNKNOWN, self._reasons.single_trial())
         answer = _ANSWERS[status]
         why = self._reasons.describe_figure(requirement, tested, is_decided=answer != UNKNOWN)

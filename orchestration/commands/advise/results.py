@@ -142,6 +142,8 @@ class _Advisor:
             advice.chosen[engine] = met[0]
         elif promising := [option.k for option in eligible if option.lacks_only_failovers]:
             advice.provisional[engine] = promising[0]
+        if (k := (advice.provisional | advice.chosen).get(engine)) is not None:
+            advice.warnings.extend(in_force.production_warnings(subject, k))
         if self._cluster:
             url = self._cluster.url
             if option := option_to_drill(advice, engine):

@@ -95,6 +95,7 @@ class Subject:
         standing_rehearsals: every rehearsal, used or not, without the faults that a newer one has
             decided at the same k and with the same locustfile. The memo reports their bad news.
         history: every run on the existing cluster, used or not.
+        unused_estimate: the engine's newest estimate, if a sweep gives the cost.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
     """
 
@@ -106,6 +107,7 @@ class Subject:
     rehearsals: list[RehearsalSummary] = field(default_factory=list)
     standing_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     history: list[Origin] = field(default_factory=list)
+    unused_estimate: EstimateRun | None = None
     warnings: list[str] = field(default_factory=list)
     skipped_losses: list[str] = field(default_factory=list)
 
@@ -243,6 +245,8 @@ class _Selector:
             deciding = deciding_sweep(sweeps, self._rate_per_s)
         quality = partial(_quality, deciding=deciding)
         subject.cost = max(alike, key=quality) if len(alike) > 1 else latest
+        if subject.sweep:
+            subject.unused_estimate = next(iter(self._of(subject, EstimateRun).values()), None)
         for path, run in usable.items():
             if run is not subject.cost:
                 obstacle = _why_outranked(run, subject.cost, subject.history, quality)

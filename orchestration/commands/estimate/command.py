@@ -71,7 +71,7 @@ def run(
         is_changed = report_leftover(primary.leftover())
         state = primary.state()
         _show_state(console, state, primary.leader_url)
-        primary.selection()  # refuses an unknown --replica before the observation
+        primary.selection()  # refuses a wrong --replica before the observation
         estimate, state, selection = _watch(
             primary, state, ack or state.ack, duration_s, console, command
         )

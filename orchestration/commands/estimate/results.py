@@ -312,8 +312,11 @@ def _consequences(
     added_s = 0.0 if hangs else max(float(wait_s.mean() - today_s), 0.0)
     pool = fullest(activity.pools, added_s)
     without_ms = {}
-    for failed in _awaited(listing) if len(listing.names) > listing.k else ():
-        remaining = listing._replace(names=tuple(name for name in listing.names if name != failed))
+    eligible = (*listing.names, *listing.spares)
+    for failed in _awaited(listing) if len(eligible) > listing.k else ():
+        others = tuple(name for name in eligible if name != failed)
+        # A manager may choose any spare, so the fastest one gives a lower bound.
+        remaining = Listing(listing.k, others, listing.is_by_priority and not listing.spares)
         if not (degraded := _wait_under(remaining, observed, names)).hangs:
             without_ms[failed] = MS_PER_S * float(np.median(degraded.wait_s))
     fastest = max(without_ms, key=lambda name: without_ms[name], default="")

@@ -55,11 +55,15 @@ class Counters(NamedTuple):
 
 
 class Listing(NamedTuple):
-    """A setting that waits for k of these followers: the fastest, or else the first."""
+    """A setting that waits for k of these followers: the fastest, or else the first.
+
+    A manager replaces one that fails with any of the ``spares``.
+    """
 
     k: int
     names: tuple[str, ...]
     is_by_priority: bool = False
+    spares: tuple[str, ...] = ()
 
 
 class Selection(NamedTuple):
@@ -120,7 +124,8 @@ class Observer(Protocol):
     def standbys(self) -> dict[int, str]:
         """Return the followers' names, by a number that changes if a follower reconnects."""
 
-    def selection(self) -> Selection: ...
+    def selection(self) -> Selection:
+        """Raises `UsageError` if no memo could follow the user's ``--replica``."""
 
     def counters(self) -> Counters: ...
 

@@ -9,7 +9,9 @@ from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
     WITHOUT_WAIT,
     is_listed,
+    listed_names,
     literal,
+    standby_names,
     standbys_to_list,
     sufficient_levels,
 )
@@ -148,29 +150,37 @@ class Change:
                 f"`*` also matches the subscriber of the logical slot {_code(now.logical_slots)}, "
                 "which can then acknowledge commits alone. List the standbys by name."
             )
-        yield from self._list_cautions()
+        is_managed = self.policy.manager or self.policy.engine.agent_of
+        yield from self._not_excluded() if is_managed else self._no_longer_needed()
 
-    def _list_cautions(self) -> Iterator[str]:
-        """Yield how a change lets standbys count that the owner or the runs left out."""
-        policy, now = self.policy, self.now
-        if self.is_in_force:
-            return
-        standbys = [name for name in now.standbys if name not in policy.left_out]
-        if policy.manager or policy.engine.agent_of:
-            seen = _with_every_standby(policy, self.readings).standbys
-            excluded = [name for name in seen if name not in policy.names]
-            if policy.has_real_names and excluded:
-                yield (
-                    f"The cost is that without {series(map(_code, excluded))}, which these steps "
-                    "do not exclude. Do that in the manager's settings."
-                )
-        elif (
-            now.k
-            and len(new := [name for name in standbys if not self._is_listed(name)]) >= policy.k
-        ):
+    def _not_excluded(self) -> Iterator[str]:
+        """A manager's steps set k, but no list."""
+        excluded = [
+            name
+            for name in _with_every_standby(self.policy, self.readings).standbys
+            if name not in self.policy.names and (self._is_listed(name) or not self.is_in_force)
+        ]
+        if self.policy.has_real_names and excluded:
             yield (
-                f"{series(map(_code, new))} will suffice for a commit, which then waits for none "
-                "of the standbys that are listed today."
+                f"This memo holds only if {series(map(_code, excluded))} cannot acknowledge "
+                "commits. Ensure that in the manager's settings."
+            )
+
+    def _no_longer_needed(self) -> Iterator[str]:
+        now = self.now
+        if self.is_in_force or not now.k:
+            return
+        listed = listed_names(now.standby_names or "")
+        awaited = standby_names("ANY", now.k, listed[: now.k] if now.is_by_priority else listed)
+        others = [
+            name
+            for name in now.standbys
+            if name not in self.policy.left_out and not is_listed(name, awaited)
+        ]
+        if len(others) >= self.policy.k:
+            yield (
+                f"{series(map(_code, others))} will suffice for a commit, which then needs none of "
+                "the standbys that it waits for today."
             )
 
     def unlisted_cautions(self) -> Iterator[str]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from msgspec.structs import replace
 
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.observer import (
     Client,
     Counters,
@@ -21,8 +22,10 @@ from orchestration.engines.interface.observer import (
     SessionGroup,
 )
 from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres, Receiver
+from orchestration.engines.postgres.managers import title_of
 from orchestration.engines.postgres.queries import error_of
-from orchestration.engines.postgres.syntax import listed_names, standbys_to_list
+from orchestration.engines.postgres.syntax import listed_names, literal, standbys_to_list
+from orchestration.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -132,7 +135,11 @@ class WatchedPostgres(AttachedPostgres):
         standbys = [receiver for receiver in self.receivers() if receiver.pid in labels]
         standbys.sort(key=lambda standby: _priority(standby, setting))
         names = [standby.name for standby in standbys]
-        counted, is_chosen = self.counted() or names, bool(self.location.replica_names)
+        fit, manager = self.counted() or names, self.revealed().manager
+        counted = [name for name in names if name in fit]  # a list cannot tell equal names apart
+        is_chosen = bool(self.location.replica_names)
+        if is_chosen and state.k:
+            _check_choice(state, names, counted, manager)
 
         def listing(k: int, *, is_chosen: bool) -> Listing:
             listed = standbys_to_list(k, setting, names, counted, is_chosen=is_chosen)
@@ -143,6 +150,9 @@ class WatchedPostgres(AttachedPostgres):
         if state.waits and state.k <= len(names):
             in_force = listing(state.k, is_chosen=False)
             current = in_force._replace(is_by_priority=state.is_by_priority)
+            if state.is_by_priority and manager and not service_named(manager):
+                spares = tuple(name for name in labels.values() if name not in current.names)
+                current = current._replace(spares=spares)
             proposed = [current if each == in_force else each for each in proposed]
         notes = [
             f"{replica.name} counts toward k only if the setting lists it already or too few "
@@ -150,10 +160,6 @@ class WatchedPostgres(AttachedPostgres):
             for replica in self.replicas()
             if replica.name not in counted and not is_chosen
         ]
-        if is_chosen and standbys_to_list(1, setting, names, counted, is_chosen=True) != counted:
-            notes.append(
-                "The list in force is used, because --replica names a standby that it leaves out."
-            )
         return Selection(proposed, current, tuple(counted), notes)
 
     def counters(self) -> Counters:
@@ -206,6 +212,20 @@ class WatchedPostgres(AttachedPostgres):
             yield from self._connections[self.leader_url].cursor().stream(query)
         except psycopg.Error as problem:
             raise error_of(self.leader_url, problem) from problem
+
+
+def _check_choice(state: State, names: list[str], chosen: list[str], manager: str) -> None:
+    setting = state.synchronous_standby_names
+    if manager:
+        raise UsageError(
+            f"--replica cannot be used, because {title_of(manager)} already chooses the "
+            "synchronous standbys. Omit it; the estimate has the wait for each standby anyway."
+        )
+    if standbys_to_list(state.k, setting, names, chosen, is_chosen=True) != chosen:
+        raise UsageError(
+            f"--replica would weaken synchronous_standby_names = {literal(setting)}. Name at least "
+            f"{state.k} of the standbys that it lists, and no other."
+        )
 
 
 def _priority(standby: Receiver, setting: str) -> tuple[bool, int]:

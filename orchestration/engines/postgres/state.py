@@ -128,8 +128,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     def warnings(self) -> list[str]:
         sentences = [
             (
-                f"{name} is listed in synchronous_standby_names, but is not connected. Ignore "
-                "this if it is the primary's own name."
+                f"{name} is listed in synchronous_standby_names, but is not connected. Unless "
+                "that is the primary's own name, repeat the estimate when it is back, because the "
+                "cost and the condition for a failover leave it out."
             )
             for name in self.missing
         ]

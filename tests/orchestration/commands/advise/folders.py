@@ -42,12 +42,14 @@ class Reports:
         simulated.write_run(self.root / name, rows, **manifest)
         return name
 
-    def estimate(self, *, hanging=(False, False), activity=LIGHT, selection=None, **revealed):
+    def estimate(
+        self, *, hanging=(False, False), activity=LIGHT, selection=None, url=URL, **revealed
+    ):
         name = self._name("estimate")
         observed = Waits(
             10.0, np.linspace(0, 10, 200), np.tile([[0.002], [0.005]], 200), [*hanging]
         )
-        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(URL))
+        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(url))
         manifest = {
             "kind": "estimate",
             "run": name,

@@ -29,6 +29,7 @@ def sweep(tmp_path):
         ('p95 of "POST /cart"<48ms', 2),
         ('mean of "POST /pay"<40ms', 0),
         ("errors<0.2%", 1),
+        ("max<1s", 2),
     ],
 )
 def test_requirement_tests_what_a_threshold_tests(sweep, answer, limit, highest_k):

@@ -8,6 +8,9 @@ from orchestration.cli.main import run
 from orchestration.commands.estimate.clients import Pool
 from orchestration.commands.estimate.results import Activity
 from orchestration.engines.interface.observer import Listing, Selection
+from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.runbook import Policy, runbook_of
 from tests.orchestration.commands.advise.local_runs import write_losses
 from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
 from tests.orchestration.commands.advise.sweeps import sweep as synthetic_sweep
@@ -55,9 +58,42 @@ def test_only_a_requirement_lowers_k(tmp_path, answer, engine, revealed):
     assert "Today's k=2 costs" in lowered.memo.results["Cost"]
 
 
+def test_k_of_an_engine_that_is_not_installed_stays_too(tmp_path, answer):
+    synthetic_sweep(tmp_path, {"quorum": 2}, (0, 1, 2), engine="acme")
+    assert answer().advice["chosen"] == {"acme": 2}
+
+
 def test_k_in_force_stays_if_the_sweep_left_it_out(tmp_path, answer):
     synthetic_sweep(tmp_path, having(2, "ANY 2 (*)"), (0, 1))
     assert answer().memo.answer.startswith("# Keep synchronous replication to 2 of 2")
+
+
+def test_clean_failovers_at_a_lower_k_do_not_count_against_todays(reports, answer):
+    reports.sweep(quorum=2)
+    reports.chaos()
+    assert answer().k == 2
+
+
+@pytest.mark.parametrize("staging_id", ["7", "8"])
+def test_sweep_in_staging_does_not_hide_productions_setting(reports, answer, staging_id):
+    name = reports.estimate(url="postgresql://production.example/shop", **having(2, "ANY 2 (*)"))
+    reports.sweep(cluster_id=staging_id, **having(0, ""))
+    assert re.search(f"{name} saw k=2.* can weaken", answer().memo.answer)
+    reports.sweep(cluster_id=staging_id, **having(2, "ANY 2 (*)"))
+    assert name not in answer().memo.answer
+
+
+def test_older_sweep_does_not_hide_a_shortage_of_connections(reports, answer):
+    reports.sweep()
+    name = reports.estimate(activity=pool_of(2))
+    assert f"{name}: At k=1, `web`" in answer().memo.answer
+
+
+@pytest.mark.parametrize("names", ["ANY 1 (s1)", "FIRST 1 (s1, s2, s3)"])
+def test_higher_k_that_no_longer_needs_todays_standby_says_so(names):
+    seen = Revealed(followers=3, **having(1, names, standbys="s1, s2, s3"))
+    policy = Policy(engine=find("postgres"), k=2, followers=3, ack="fsync", readings=(seen,))
+    assert runbook_of(policy).cautions[0].startswith("`s2` and `s3` will suffice")
 
 
 def test_overload_lowers_k(reports, answer):
@@ -81,6 +117,7 @@ def test_sweep_of_all_standbys_only_bounds_the_cost_of_a_shorter_list(reports, a
     memo = answer().memo
     assert re.search(r"\+40\.0 ms.*as at k=2", memo.results["Cost"])
     assert "`--k 0,1`" in memo.answer
+    assert answer("--require", "mean<1ms").code == 99
     assert answer("--require", "mean<30ms and lost=0").code == 2
     assert answer("--require", "mean<50ms and lost=0").k == 1
 

@@ -30,6 +30,7 @@ from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres import attached as postgres
 from orchestration.engines.postgres.observer import WatchedPostgres
 from orchestration.engines.postgres.state import StandbyState, State
+from orchestration.errors import UsageError
 from tests.orchestration.clusters import cluster_of, described
 
 UNKNOWN = Activity(ids_per_s=0.0)
@@ -679,6 +680,34 @@ def test_contended_row_is_a_warning(cluster, estimate):
 def test_statement_timeout_is_respected(cluster, estimate):
     code, _, stderr = estimate(url=f"{cluster.leader_url}?options=-c%20statement_timeout%3D1s")
     assert code == 0, stderr
+
+
+def selection_of(monkeypatch, setting, sync_states, manager="", chosen=()):
+    standbys = enumerate(zip(("near", "mid", "far"), sync_states.split(), strict=True))
+    rows = [(name, pid, sync_state, True, 0, 0, None) for pid, (name, sync_state) in standbys]
+    answers = {postgres.RECEIVERS: rows, postgres.SETTINGS: [(setting, "on")]}
+    monkeypatch.setattr(WatchedPostgres, "_ask", lambda _self, _url, query: answers[query])
+    monkeypatch.setattr(WatchedPostgres, "_first_true", lambda *_: "")
+    monkeypatch.setattr(WatchedPostgres, "revealed", lambda _: Revealed(manager=manager))
+    where = described("postgres", url="postgresql://127.0.0.1:1", replica_names=chosen)
+    return WatchedPostgres(POSTGRES, *where).selection()
+
+
+@pytest.mark.parametrize(
+    ("setting", "manager"),
+    [("ANY 1 (*)", "cloudnativepg"), ("ANY 2 (*)", ""), ("ANY 1 (near, mid)", "")],
+)
+def test_replica_option_that_the_memo_could_not_follow_is_refused(monkeypatch, setting, manager):
+    with pytest.raises(UsageError, match="--replica"):
+        selection_of(monkeypatch, setting, "quorum quorum quorum", manager, ("far",))
+
+
+@pytest.mark.parametrize(("manager", "without_ms"), [("patroni", 20), ("azure", None), ("", None)])
+def test_only_a_manager_replaces_the_one_listed_standby(monkeypatch, manager, without_ms):
+    selection = selection_of(monkeypatch, "near", "sync async async", manager)
+    timed = Waits(10.0, np.arange(100) / 10, np.tile([[0.001], [0.02], [0.08]], 100), [False] * 3)
+    estimated = estimate_costs(timed, ["near", "mid", "far"], "fsync", UNKNOWN, selection)
+    assert estimated.quorums[0].consequences.without_fastest_ms == without_ms
 
 
 def test_standbys_without_a_name_are_distinguished(monkeypatch):
