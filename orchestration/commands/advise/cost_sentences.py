@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from orchestration.analysis.stats import effect_of
+from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise import load
 from orchestration.commands.advise.cost import cost_of, is_cost_known, main_cost
 from orchestration.commands.advise.facts import facts_of
@@ -23,7 +24,7 @@ from orchestration.report import capacity
 from orchestration.report.document import Passage
 from orchestration.report.markup import code
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import estimated, exact, latency_decimals, ms, shortened
+from orchestration.text import estimated, exact, latency_decimals, ms, shortened, span
 
 UNKNOWN_COST: Final = (
     "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
@@ -98,9 +99,12 @@ def _in_ms(figure: Figure, *, sign: bool = False) -> str:
 def _todays_cost(option: Option, advice: Advice) -> Iterator[str]:
     for today in advice.options_of(option.engine):
         if 0 < today.k == advice.in_force.get(option.engine) != option.k:
-            measured = option_with_same_cost(today, advice)
-            if measured and (added := main_cost(measured, advice).added):
-                yield f"Today's k={today.k} costs {_in_ms(added, sign=True)}."
+            ends = [today] if surplus_candidates(today, advice) else []
+            if measured := option_with_same_cost(today, advice):
+                costs = [main_cost(each, advice).added for each in (*ends, measured)]
+                if all(costs):
+                    amounts = span(_in_ms(added, sign=True) for added in costs if added)
+                    yield f"Today's k={today.k} costs {amounts}."
 
 
 def _slower_commits(measured: Option, added: Figure, advice: Advice) -> Iterator[str]:
@@ -127,9 +131,21 @@ def _is_capacity_measured(option: Option, advice: Advice) -> bool:
     return is_own and measured is not None and bool(measured.load or measured.sustained)
 
 
+def _needed_pool(measured: Option, advice: Advice) -> Iterator[str]:
+    """A workload in SQL opens as many connections as it needs, unlike the application."""
+    mean = measured.latency.shown_ms.get("mean") if measured.latency else None
+    if mean and measured.load and advice.workloads[measured.engine].is_sql:
+        rate = advice.conditions.writes_per_s or measured.load.rate
+        busy = estimated(rate * mean.value / MS_PER_S)
+        yield f"Your pool, which was not tested, needs over {busy} connections."
+
+
 def unmeasured_capacity(option: Option, advice: Advice) -> Iterator[str]:
     measured = option_with_same_cost(option, advice)
-    if not measured or not measured.has_cost or _is_capacity_measured(option, advice):
+    if not measured or not measured.has_cost:
+        return
+    if _is_capacity_measured(option, advice):
+        yield from _needed_pool(measured, advice)
         return
     yield capacity.not_measured(recorded_engine(option.engine), _manager(option, advice))
     if estimate := measured.estimated:

@@ -261,7 +261,8 @@ class _Advisor:
                     workload(run.manifest),
                     request_noun(run.manifest),
                     self._per_task,
-                    run.manifest.custom.is_built_in,
+                    is_built_in=run.manifest.custom.is_built_in,
+                    is_sql=run.manifest.custom.kind in {"pgbench", "sql"},
                 )
         if subject.sweep:
             self._describe_sweep(subject.sweep.manifest)

@@ -338,12 +338,14 @@ class OwnWorkload(msgspec.Struct, frozen=True):
         requests_per_task: only if a run scheduled the tasks of plain Locust users. Rates then count
             tasks.
         is_built_in: whether it is one of pgbench's own scripts.
+        is_sql: whether it ran in pgbench or a ``SqlUser``, and not through the application.
     """
 
     description: str
     noun: str
     requests_per_task: float | None = None
     is_built_in: bool = False
+    is_sql: bool = False
 
     @property
     def rate_unit(self) -> str:

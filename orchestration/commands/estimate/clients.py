@@ -61,9 +61,15 @@ class _Tally:
     connections: int = 0
     busy: int = 0
     opened: int = 0
-    commits: float = 0.0
+    writing: int = 0
+    commits: int = 0
+    commits_without_id: int = 0
     further_ids: float = 0.0
     has_written: bool = False
+
+    @property
+    def reading_share(self) -> float:
+        return self.commits_without_id / max(self.writing, 1)
 
 
 @dataclass
@@ -88,6 +94,8 @@ class Sessions:
             tally = self._clients[group.client]
             tally.connections = max(tally.connections, group.connections)
             tally.busy += group.busy
+            tally.writing += group.writing
+            tally.commits_without_id += max(group.committed - new_ids, 0)
             tally.opened += group.opened
             tally.has_written |= group.has_write
             by_role[group.client._replace(application="")] += group.connections
@@ -96,24 +104,26 @@ class Sessions:
         self._attribute(new_ids, [group for group in groups if group.active])
 
     def _attribute(self, new_ids: int, active: list[SessionGroup]) -> None:
-        # A transaction that only reads can end with COMMIT too.
-        writers = [group for group in active if self._clients[group.client].has_written]
-        finished = sum(group.committed for group in writers)
-        commits = min(finished, new_ids)
-        weights = [group.writing for group in writers]
+        writers = [(group, self._clients[group.client]) for group in active]
+        writers = [(group, tally) for group, tally in writers if tally.has_written]
+        # A transaction that only reads can end with COMMIT too, so clients that do that come last.
+        for group, tally in sorted(writers, key=lambda pair: pair[1].reading_share):
+            commits = min(group.committed, new_ids)
+            tally.commits += commits
+            new_ids -= commits
+        # The more often a session writes, the more likely it does so twice between samples.
+        weights = [group.writing * tally.writing / group.connections for group, tally in writers]
         if not any(weights):
-            weights = [group.active for group in writers]
-        for group, weight in zip(writers, weights, strict=True):
-            tally = self._clients[group.client]
-            tally.commits += commits * group.committed / max(finished, 1)
-            tally.further_ids += (new_ids - commits) * weight / sum(weights)
+            weights = [group.active for group, _ in writers]
+        for (_, tally), weight in zip(writers, weights, strict=True):
+            tally.further_ids += new_ids * weight / sum(weights)
 
     @property
     def lock_wait_share(self) -> float | None:
         return self._with_lock_wait / self.samples if self.samples else None
 
     @property
-    def seen_commits(self) -> float:
+    def seen_commits(self) -> int:
         return sum(tally.commits for tally in self._clients.values())
 
     def commits(self, grown: Counters, flushes: float, duration_s: float) -> float:

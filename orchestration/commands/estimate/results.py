@@ -172,6 +172,7 @@ class Consequences(msgspec.Struct, frozen=True, kw_only=True):
         demand: None if no client with a fixed pool would need notably more connections.
         fastest, without_fastest_ms: The standby whose failure would raise the median wait most, and
             that median. They are empty if commits would then block.
+        demand_without_fastest: The ``demand`` after that failure.
     """
 
     among: tuple[str, ...] = ()
@@ -180,6 +181,7 @@ class Consequences(msgspec.Struct, frozen=True, kw_only=True):
     demand: Demand | None = None
     fastest: str = ""
     without_fastest_ms: float | None = None
+    demand_without_fastest: Demand | None = None
 
 
 class EstimatedCost(Wait, frozen=True, kw_only=True):
@@ -309,24 +311,34 @@ def _consequences(
 ) -> Consequences:
     _, wait_s, hangs = _wait_under(listing, observed, names)
     today_s = _wait_under(current, observed, names).wait_s.mean() if current else 0.0
-    added_s = 0.0 if hangs else max(float(wait_s.mean() - today_s), 0.0)
-    pool = fullest(activity.pools, added_s)
-    without_ms = {}
+    if hangs:
+        return Consequences(among=_awaited(listing), is_current=listing == current)
+
+    def added_s(waits_s: NDArray[np.float64]) -> float:
+        return max(float(waits_s.mean() - today_s), 0.0)
+
+    def demand(waits_s: NDArray[np.float64]) -> Demand | None:
+        pool = fullest(activity.pools, added_s(waits_s))
+        return Demand(pool, pool.needed(added_s(waits_s))) if pool else None
+
+    without_s = {}
     eligible = (*listing.names, *listing.spares)
     for failed in _awaited(listing) if len(eligible) > listing.k else ():
         others = tuple(name for name in eligible if name != failed)
         # A manager may choose any spare, so the fastest one gives a lower bound.
         remaining = Listing(listing.k, others, listing.is_by_priority and not listing.spares)
         if not (degraded := _wait_under(remaining, observed, names)).hangs:
-            without_ms[failed] = MS_PER_S * float(np.median(degraded.wait_s))
+            without_s[failed] = degraded.wait_s
+    without_ms = {name: MS_PER_S * float(np.median(each)) for name, each in without_s.items()}
     fastest = max(without_ms, key=lambda name: without_ms[name], default="")
     return Consequences(
         among=_awaited(listing),
         is_current=listing == current,
-        added_ms=MS_PER_S * added_s,
-        demand=Demand(pool, pool.needed(added_s)) if pool else None,
+        added_ms=MS_PER_S * added_s(wait_s),
+        demand=demand(wait_s),
         fastest=fastest,
         without_fastest_ms=without_ms.get(fastest),
+        demand_without_fastest=demand(without_s[fastest]) if fastest else None,
     )
 
 

@@ -38,8 +38,17 @@ def slower_commits(wait_ms: dict[str, float | None], effects: Consequences) -> I
     median, mean, longest = (wait_ms[name] or 0.0 for name in ("p50", "mean", "max"))
     if longest > max(STALL_RATIO * median, median + STALL_MS):
         yield f"With stalls of up to {seconds(longest / MS_PER_S)}, the mean was {ms(mean)}."
-    if effects.without_fastest_ms and is_much_slower(effects.without_fastest_ms, median):
-        yield f"If {code(effects.fastest)} fails, it is at least {ms(effects.without_fastest_ms)}."
+    if not (without_ms := effects.without_fastest_ms):
+        return
+    text = f"If {code(effects.fastest)} fails, it is at least {ms(without_ms)}"
+    demand = effects.demand_without_fastest
+    if demand and demand.is_short and not (effects.demand and effects.demand.is_short):
+        yield (
+            f"{text}, and {_client(demand)} needs {demand.needed:,.1f} connections instead of its "
+            f"{demand.pool.connections:,}."
+        )
+    elif is_much_slower(without_ms, median):
+        yield f"{text}."
 
 
 def capacity(

@@ -7,10 +7,12 @@ from orchestration.engines.interface.runbook import Policy, replication_of
 from orchestration.engines.postgres.revealed import Reading
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
+    SYNCHRONOUS_COMMIT,
     WITHOUT_WAIT,
     is_listed,
     listed_names,
     literal,
+    quorum_of,
     standby_names,
     standbys_to_list,
     sufficient_levels,
@@ -75,6 +77,12 @@ class Change:
         return self._has_policy(self.now)
 
     @property
+    def keeps_list(self) -> bool:
+        """Whether `STANDBY_NAMES` stays as it is, even if ``synchronous_commit`` must change."""
+        has_k = 0 < self.policy.k == quorum_of(self.now.standby_names or "")
+        return self.is_in_force or (has_k and not self._lists_too_many(self.now))
+
+    @property
     def has_undo(self) -> bool:
         return not self.is_in_force or not all(map(self._has_policy, self.readings))
 
@@ -96,13 +104,16 @@ class Change:
 
     @property
     def candidates(self) -> int:
-        if self.is_in_force and self.now.is_by_priority:
+        if self.keeps_list and self.now.is_by_priority:
             return self.policy.k
         return self.policy.followers - len(self.unlisted)
 
     @property
     def title(self) -> str:
         policy, verb = self.policy, "Keep" if self.is_in_force else "Use"
+        if self.keeps_list and not self.is_in_force:
+            level = SYNCHRONOUS_COMMIT[policy.ack]
+            return f"Set `synchronous_commit = {level}`, and keep the synchronous standbys"
         if self.unlisted:
             return f"Keep synchronous replication to {count(self.policy.k, 'standby')}"
         if policy.k and policy.left_out:
@@ -134,21 +145,27 @@ class Change:
             )
         elif now.level in WITHOUT_WAIT:
             yield (
-                f"`synchronous_commit` is `{now.level}`. No k takes effect until that is changed "
-                "on every server, and in any connection that sets it."
+                f"`synchronous_commit` is `{now.level}`. Until that is changed on every server, k "
+                "applies only to roles and sessions that set a higher level."
             )
         if now.source == "command line":
             yield f"`{STANDBY_NAMES}` is set on the command line, which overrides these steps."
         others = [name for name in now.other_receivers if self._is_listed(name)]
-        if self.is_in_force and others:
+        if self.keeps_list and others:
             yield (
                 f"{series(map(_code, others))} can acknowledge commits, but cannot be promoted. "
                 f"List only standbys in `{STANDBY_NAMES}`."
             )
-        elif self.is_in_force and now.logical_slots and self._is_listed("*"):
+        elif self.keeps_list and now.logical_slots and self._is_listed("*"):
             yield (
                 f"`*` also matches the subscriber of the logical slot {_code(now.logical_slots)}, "
                 "which can then acknowledge commits alone. List the standbys by name."
+            )
+        gone = [name for name in self.policy.names if name not in now.standbys]
+        if gone and self.policy.left_out and self.readings:
+            yield (
+                f"{series(map(_code, gone))} did not appear as a standby in the last reading. The "
+                "list and its cost hold only for the former roles; otherwise measure again."
             )
         is_managed = self.policy.manager or self.policy.engine.agent_of
         yield from self._not_excluded() if is_managed else self._no_longer_needed()
@@ -168,7 +185,7 @@ class Change:
 
     def _no_longer_needed(self) -> Iterator[str]:
         now = self.now
-        if self.is_in_force or not now.k:
+        if self.keeps_list or not now.k:
             return
         listed = listed_names(now.standby_names or "")
         awaited = standby_names("ANY", now.k, listed[: now.k] if now.is_by_priority else listed)
@@ -193,13 +210,12 @@ class Change:
     def _is_listed(self, name: str) -> bool:
         return is_listed(name, self.now.standby_names or "")
 
+    def _lists_too_many(self, reading: Reading) -> bool:
+        rejected = self.policy.left_out if self.policy.has_chosen_names else ()
+        return any(is_listed(name, reading.standby_names or "") for name in rejected)
+
     def _has_policy(self, reading: Reading) -> bool:
-        if reading.k != self.policy.k:
-            return False
-        setting = reading.standby_names or ""
-        if self.policy.has_chosen_names and any(
-            is_listed(name, setting) for name in self.policy.left_out
-        ):
+        if reading.k != self.policy.k or self._lists_too_many(reading):
             return False
         if not reading.k or not reading.level:
             return True
@@ -223,6 +239,8 @@ def _describe(reading: Reading) -> str:
     waits = f"Commits wait for {count(reading.k, 'standby') if reading.k else 'no standby'}"
     if reading.standby_names is None:
         return f"{waits}."
+    if reading.standby_names and not reading.k:
+        waits += " by default"
     settings = [f"{STANDBY_NAMES} = {literal(reading.standby_names)}"]
     if reading.level != "on":
         settings.append(f"synchronous_commit = {reading.level}")

@@ -147,7 +147,7 @@ class WatchedPostgres(AttachedPostgres):
 
         proposed = [listing(k, is_chosen=is_chosen) for k in range(1, len(names) + 1)]
         current = None
-        if state.waits and state.k <= len(names):
+        if 0 < state.k <= len(names):
             in_force = listing(state.k, is_chosen=False)
             current = in_force._replace(is_by_priority=state.is_by_priority)
             if state.is_by_priority and manager and not service_named(manager):
@@ -160,7 +160,7 @@ class WatchedPostgres(AttachedPostgres):
             for replica in self.replicas()
             if replica.name not in counted and not is_chosen
         ]
-        return Selection(proposed, current, tuple(counted), notes)
+        return Selection(proposed, current if state.waits else None, tuple(counted), notes)
 
     def counters(self) -> Counters:
         return Counters(*self._ask(self.leader_url, COUNTERS)[0])

@@ -17,7 +17,10 @@ from orchestration.engines.postgres.revealed import AUTO_FILE
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
     SYNCHRONOUS_COMMIT,
+    is_listed,
+    listed_names,
     literal,
+    quorum_of,
     standby_names,
 )
 from orchestration.text import count, series
@@ -55,6 +58,7 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         title=change.title,
         now=change.describe_now(),
+        configured_k=quorum_of(change.now.standby_names or "") or None,
         candidates=change.candidates,
         safe_failover=safe_failover(policy),
         configuration=() if change.is_in_force else tuple(_configuration(change)),
@@ -91,7 +95,7 @@ def _too_few(change: Change) -> str:
         condition = f"If too few of the standbys in `{STANDBY_NAMES}` are reachable"
     sentences = [f"{condition}, commits block until a standby returns.", BLOCKED_POOL]
     is_first = change.policy.setting("synchronous_standbys") == "FIRST"
-    if change.now.is_by_priority if change.is_in_force else is_first:
+    if change.now.is_by_priority if change.keeps_list else is_first:
         sentences.append("One frozen synchronous standby blocks them until `wal_sender_timeout`.")
     return " ".join(sentences)
 
@@ -109,12 +113,12 @@ def _after_failover(change: Change) -> str:
     remaining = _k_after_failover(policy)
     if remaining == policy.k:
         blocking = f"Commits block until the new primary has {count(policy.k, 'standby')}."
-        return f"{blocking} {unread}" if change.is_in_force else blocking
+        return f"{blocking} {unread}" if change.keeps_list else blocking
     shortage = "Too few standbys remain, unless others cascade from the promoted one."
     if policy.left_out:
         shortage = "Too few listed standbys remain."
     weaker = f"continue at k={remaining}" if remaining else "continue unprotected"
-    if change.is_in_force:
+    if change.keeps_list:
         return (
             f"{shortage} With too few, commits block or {weaker}; adding one avoids that. {unread}"
         )
@@ -129,16 +133,19 @@ def _names(change: Change) -> tuple[str, ...]:
     """Prefer the wildcard, because we cannot know under which name the primary will rejoin."""
     policy = change.policy
     standby_names = [name for reading in change.readings for name in reading.standbys]
-    if not standby_names or policy.zones:
+    if not standby_names or policy.zones or policy.left_out:
         return policy.names
+    setting = change.now.standby_names or ""
+    if not is_listed("*", setting) and all(is_listed(name, setting) for name in standby_names):
+        return (*listed_names(setting),)
     # The subscriber of a logical slot may be disconnected now, and would match when it returns.
-    has_others = policy.left_out or any(
+    has_others = any(
         reading.other_receivers or reading.logical_slots for reading in change.readings
     )
     # With FIRST, the order of the names matters.
     if not has_others and policy.setting("synchronous_standbys") == "ANY":
         return _EVERY_RECEIVER
-    return tuple(name for name in dict.fromkeys(standby_names) if name not in policy.left_out)
+    return (*dict.fromkeys(standby_names),)
 
 
 def _configuration(change: Change) -> Iterator[Step]:
@@ -155,6 +162,10 @@ def _configuration(change: Change) -> Iterator[Step]:
         _PRINT_UNDO,
         "sql",
     )
+    if change.keeps_list:
+        level = _alter_system({"synchronous_commit": SYNCHRONOUS_COMMIT[policy.ack]})
+        yield Step("Run this on the primary and on every standby.", level, "sql")
+        return
     if policy.k:
         yield Step(_about_names(change))
     if policy.zones:
@@ -181,6 +192,8 @@ def _configuration(change: Change) -> Iterator[Step]:
             f"has {count(policy.k, 'standby')}, or else the next failover can lose commits. "
             "A standby from which that many others cascade can have the primary's setting instead."
         )
+        if names != _EVERY_RECEIVER:
+            text += " In both cases, list that server's own standbys instead, or commits block."
         yield Step(text, set_k(remaining), "sql")
 
 

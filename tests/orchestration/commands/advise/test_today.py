@@ -122,6 +122,33 @@ def test_sweep_of_all_standbys_only_bounds_the_cost_of_a_shorter_list(reports, a
     assert answer("--require", "mean<50ms and lost=0").k == 1
 
 
+def test_todays_cost_is_a_range_if_the_sweep_did_not_have_its_list(reports, answer):
+    reports.sweep(**having(1, "FIRST 1 (s1, s2, main)"))
+    memo = answer("--require", "further_losses>=1").memo
+    assert "Today's k=1 costs +20.0 ms to +40.0 ms" in memo.results["Cost"]
+    assert 'ANY 2 ("s1", "s2", "main")' in memo["Change"]
+    assert "list that server's own standbys" in memo["Change"]
+
+
+@pytest.mark.parametrize(("level", "k"), [("remote_write", 2), ("local", 0)])
+def test_level_is_raised_without_a_change_of_the_list(reports, answer, level, k):
+    reports.estimate(**having(k, "FIRST 2 (*)", synchronous_commit=level))
+    memo = answer().memo
+    assert re.match(r"# Set `synchronous_commit = on`.*\(k=2\)", memo.answer)
+    assert "SET synchronous_standby_names" not in memo["Change"]
+
+
+def test_list_is_in_doubt_once_its_standby_is_the_primary(reports, answer):
+    reports.estimate(**having(1, "ANY 1 (s2)"))
+    reports.drill(0, followers=1, settings=having(0, "", standbys="s1")["settings"], manager="")
+    assert "`s2` did not appear as a standby" in answer().memo.answer
+
+
+def test_own_sql_says_nothing_about_the_applications_pool(reports, answer):
+    reports.sweep(simulated_custom.SQL)  # 350 transactions/s of 6.1 ms
+    assert "needs over 2.1 connections" in answer().memo.results["Capacity"]
+
+
 def test_logical_slot_rules_out_the_wildcard(reports, answer):
     reports.estimate(**having(0, "", logical_slots="feed"))
     assert 'ANY 1 ("s1", "s2")' in answer().memo["Change"]
@@ -140,6 +167,7 @@ def test_standby_that_a_sweep_excluded_is_not_listed(tmp_path, answer):
     [
         (2, r"^# At k=1, `web`.* need 2\.5 connections.* has 2 open(?s:.*)too few connections"),
         (3, r"^# Use(?s:.*)would use 2\.5 of its 3 connections"),
+        (5, r"^# Use(?s:.*)If `s1` fails.* needs 5\.5 connections instead of its 5"),
         (9, r"^# Use(?s:.*)2 more connections are busy\. One connection.* at most 500 times"),
     ],
 )
@@ -154,7 +182,7 @@ def test_estimate_relates_the_wait_to_the_pool(reports, answer, connections, wor
 def test_only_the_added_wait_occupies_further_connections(reports, answer):
     today = Selection([ANY_1, ANY_2], ANY_1)
     reports.estimate(activity=pool_of(3, busy=2.5), selection=today, **having(1, "ANY 1 (*)"))
-    assert "connections" not in answer().memo.answer
+    assert not re.search("would need|more connections", answer().memo.answer)
     assert "need 5.5 connections" in answer("--require", "further_losses>=1").memo.answer
 
 

@@ -62,6 +62,12 @@ def test_client_that_only_reads_has_no_commits():
     assert {name: pool.commits_per_s for name, pool in pools.items()} == {"web": 25}
 
 
+def test_worker_keeps_its_commits_beside_a_pool_that_mostly_reads():
+    reads, writes = App("web", 9, commits=4, ids=0), App("web", 9, period=7)
+    pools = pools_of(reads, writes, App("worker", 1, period=2))
+    assert pools["worker"].commits_per_s == pytest.approx(25, rel=0.05)
+
+
 def test_batch_job_is_fuller_than_a_larger_pool():
     pools = pools_of(App("web", 20, period=3), App("import", 1, commits=3))
     assert fullest(pools.values(), 0.06).application == "import"
