@@ -169,9 +169,9 @@ def _recommendation(option: Option, advice: Advice) -> str:
             alternative = f"The smallest k that does so without data loss is k={safe[0]}."
         setting = replication_of(policy).capitalize()
         return f"{setting} (k={option.k}){where} {_needs(advice)}, but can lose data. {alternative}"
-    must_wait = facts_of(option, advice).shortage and runbook_of(policy).configuration
-    condition = " only once that is resolved" if must_wait else ""
-    text = f"{title} (k={option.k}){where}{condition}."
+    if facts_of(option, advice).shortage and runbook_of(policy).configuration:
+        title = f"Once that is resolved, {title[0].lower()}{title[1:]}"
+    text = f"{title} (k={option.k}){where}."
     if advice.conditions.requirements or advice.rate_needed:
         text += f" It {_needs(advice)}."
     if facts_of(option, advice).has_lost_after_failover:

@@ -122,7 +122,7 @@ def _benefit(option: Option, advice: Advice, policy: Policy, runbook: Runbook) -
         return
     if cluster and not policy.zones:
         follower, leader = policy.engine.follower_noun, policy.engine.leader_noun
-        yield f"A {follower} that fails with the {leader}, as on one site, gives no protection."
+        yield f"A {follower} that fails together with the {leader} gives no protection."
     if cluster and (option.k < option.followers or policy.has_chosen_names):
         yield runbook.safe_failover
     if not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):

@@ -86,7 +86,7 @@ def run(
         estimate=estimate,
         quorum_in_force=state.quorum_in_force,
         assumed=state.settings_for(estimate.ack),
-        notes=[*state.notes(), *selection.notes],
+        notes=state.notes(),
     )
     if is_json:
         print_json(to_json(estimate).decode())

@@ -64,4 +64,4 @@ def capacity(
         )
     if mean_ms := wait_ms["mean"]:
         yield commit_limit(mean_ms, has_row_locks=True)
-        yield "All commits with NOTIFY share one such limit."
+        yield "NOTIFY acts like one shared row."

@@ -73,13 +73,11 @@ class Selection(NamedTuple):
         proposed: for each k from 1, the setting that a memo would make or keep.
         current: the setting in force; None if commits wait for no follower.
         counted: the followers that a sweep would count toward k, by their own names.
-        notes: sentences on the followers that do not count.
     """
 
     proposed: Sequence[Listing]
     current: Listing | None = None
     counted: tuple[str, ...] = ()
-    notes: Sequence[str] = ()
 
 
 class ReplicationState(Protocol):

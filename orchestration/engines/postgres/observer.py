@@ -154,13 +154,7 @@ class WatchedPostgres(AttachedPostgres):
                 spares = tuple(name for name in labels.values() if name not in current.names)
                 current = current._replace(spares=spares)
             proposed = [current if each == in_force else each for each in proposed]
-        notes = [
-            f"{replica.name} counts toward k only if the setting lists it already or too few "
-            f"others remain, because {replica.why_unfit}."
-            for replica in self.replicas()
-            if replica.name not in counted and not is_chosen
-        ]
-        return Selection(proposed, current if state.waits else None, tuple(counted), notes)
+        return Selection(proposed, current if state.waits else None, tuple(counted))
 
     def counters(self) -> Counters:
         return Counters(*self._ask(self.leader_url, COUNTERS)[0])

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.guarantees import QuorumSetting
+from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.syntax import (
@@ -129,8 +130,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         sentences = [
             (
                 f"{name} is listed in synchronous_standby_names, but is not connected. Unless "
-                "that is the primary's own name, repeat the estimate when it is back, because the "
-                "cost and the condition for a failover leave it out."
+                "that is the primary's own name, repeat the estimate when it is back."
             )
             for name in self.missing
         ]
@@ -158,6 +158,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         if hidden := POSTGRES.hidden_quorum(self.revealed):
             only = "These results apply only to its read replicas, for which commits do not wait."
             return [f"{hidden.describe('standby')} {only}"]
+        replicas = [standby.name for standby in self.standbys if standby.sync_state == "async"]
+        if replicas and service_named(self.revealed.manager):
+            return [f"Commits cannot wait for read replicas ({', '.join(replicas)})."]
         return []
 
     def obstacle(self, leader_url: str) -> str:
