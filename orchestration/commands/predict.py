@@ -11,7 +11,7 @@ from orchestration.analysis.links import leaders_zone
 from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
 from orchestration.engines.interface.registry import find
-from orchestration.report.capacity import not_measured
+from orchestration.report.capacity import not_measured, staging_command
 from orchestration.report.document import Caution, Column, Document, Result, Table
 from orchestration.report.markup import literal
 from orchestration.report.media import print_document
@@ -206,10 +206,11 @@ def run(
 def document(predictions: Sequence[Prediction], assumed: Assumptions) -> Document:
     # The smallest k that survives the leader's zone, or else the leader.
     main = max(predictions, key=lambda row: (_survives_zone(row), row.k > 0, -row.k))
+    capacity = not_measured(staging_command(assumed.engine))
     return Document(
         name="predict",
         sentence=_sentence(main, assumed.engine),
-        results=[Result("Capacity", not_measured(assumed.engine))] if main.k else [],
+        results=[Result("Capacity", capacity)] if main.k else [],
         table=_table(predictions, assumed),
         warnings=[*_warnings(main, assumed.engine)],
     )

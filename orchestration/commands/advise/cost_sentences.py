@@ -147,7 +147,7 @@ def unmeasured_capacity(option: Option, advice: Advice) -> Iterator[str]:
     if _is_capacity_measured(option, advice):
         yield from _needed_pool(measured, advice)
         return
-    yield capacity.not_measured(recorded_engine(option.engine), _manager(option, advice))
+    yield capacity.not_measured(_staging_command(option, advice))
     if estimate := measured.estimated:
         if rate := advice.conditions.writes_per_s:
             seen = estimate.commits_per_s
@@ -158,9 +158,12 @@ def unmeasured_capacity(option: Option, advice: Advice) -> Iterator[str]:
         )
 
 
-def _manager(option: Option, advice: Advice) -> str:
-    cluster = advice.existing.get(option.engine)
-    return cluster.manager if cluster else ""
+def _staging_command(option: Option, advice: Advice) -> str:
+    engine, cluster = recorded_engine(option.engine), advice.existing.get(option.engine)
+    if cluster is None:
+        return capacity.staging_command(engine)
+    replicas = advice.follower_names.get(engine.name, ()) if cluster.has_chosen_followers else ()
+    return capacity.staging_command(engine, cluster.manager, replicas)
 
 
 def capacity_section(option: Option, advice: Advice) -> Iterator[Passage]:
@@ -176,7 +179,7 @@ def capacity_section(option: Option, advice: Advice) -> Iterator[Passage]:
         if (rate := advice.conditions.writes_per_s) and not advice.in_force.get(engine.name):
             sentences.append(capacity.more_connections(rate, added.value))
         sentences.append(capacity.commit_limit(added.value, has_row_locks=engine.has_row_locks))
-    if command := capacity.staging_command(engine, _manager(option, advice)):
+    if command := _staging_command(option, advice):
         sentences.append(
             "To measure your application, run this on a staging system with the same replication "
             "settings, network delays and connection pool. FILE is a locustfile that has the "

@@ -8,9 +8,9 @@ from orchestration.commands.advise.summary import MISSED, Advice, Option
 from orchestration.commands.estimate.sentences import shortage
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.runbook import Policy, runbook_of
-from orchestration.report.markup import literal
+from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count
+from orchestration.text import count, series
 
 
 def quorum_in_force(history: Sequence[Origin], followers: int) -> int | None:
@@ -61,6 +61,12 @@ def production_warnings(subject: Subject, k: int) -> Iterator[str]:
         yield (
             f"{name} saw k={seen.quorum} in force at another address, and this memo's steps can "
             "weaken that setting. For that cluster's memo, pass the estimate's folder."
+        )
+    attached = subject.sweep.manifest.cluster.attached
+    if estimate.replica_names and not (attached and attached.replica_names):
+        yield (
+            f"{name} counted only {series(map(code, estimate.replica_names))}, but this memo can "
+            "let other standbys acknowledge commits. Repeat the sweep with `--replica`."
         )
     if is_elsewhere or production.timestamp > swept.timestamp:
         for quorum in estimate.estimate.quorums:

@@ -23,7 +23,7 @@ from orchestration.commands.advise.summary import MET
 from orchestration.commands.advise.tables import cautions_of, label_of, tables
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.managers import service_named
-from orchestration.engines.interface.runbook import runbook_of
+from orchestration.engines.interface.runbook import left_out_clause, runbook_of, safe_failover
 from orchestration.report.document import (
     Caution,
     Chart,
@@ -132,6 +132,13 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
 def _about_setting(option: Option, advice: Advice) -> Iterator[Caution]:
     policy = policy_of(option, advice)
     yield from map(Caution, runbook_of(policy).cautions)
+    can_exclude = policy.engine.takes_names
+    if 0 < option.k <= len(policy.left_out) and not can_exclude and safe_failover(policy):
+        yield Caution(
+            f"{left_out_clause(policy)}, whose acknowledgments still count. A write may be only "
+            "there, and is then lost in a failover to another server.",
+            f"Avoiding that requires k={len(policy.left_out) + 1}.",
+        )
     if surplus_candidates(option, advice):
         yield Caution(f"{how_to_price_list(option).capitalize()}.")
     if is_measured_differently(option, advice):

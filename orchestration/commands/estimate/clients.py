@@ -20,7 +20,7 @@ COUNTABLE_PER_S: Final = 200
 # A client that connects more often than this has no fixed pool.
 ON_DEMAND_PER_S: Final = 1.0
 # Connections that are busy for other reasons are no cost of the wait.
-LEAST_ADDED_SHARE: Final = 0.05
+LEAST_WAITING_SHARE: Final = 0.05
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,11 +45,11 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
         return self.busy + self.commits_per_s * added_s
 
 
-def fullest(pools: Iterable[Pool], added_s: float) -> Pool | None:
+def fullest(pools: Iterable[Pool], wait_s: float, added_s: float) -> Pool | None:
     affected = [
         pool
         for pool in pools
-        if pool.commits_per_s * added_s >= LEAST_ADDED_SHARE * pool.connections
+        if pool.commits_per_s * wait_s >= LEAST_WAITING_SHARE * pool.connections
     ]
     return max(affected, key=lambda pool: pool.needed(added_s) / pool.connections, default=None)
 
@@ -131,7 +131,8 @@ class Sessions:
         seen = max(flushes, self.seen_commits)
         if grown.transaction_ids < IDS_WITH_SAVEPOINTS * seen:
             return grown.transaction_ids
-        if seen < COUNTABLE_PER_S * duration_s:
+        share_flushes = self.seen_commits > 2 * flushes
+        if seen < COUNTABLE_PER_S * duration_s and not share_flushes:
             return seen
         of_clients = grown.commits - self.samples
         return max(seen, min(grown.transaction_ids, of_clients))

@@ -1,5 +1,6 @@
 """The stored run of ``quorumeter estimate``, and its report."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -9,7 +10,7 @@ from orchestration.commands.estimate.results import Prices, Wait, main_quorum
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ExitCode
-from orchestration.report.capacity import not_measured
+from orchestration.report.capacity import not_measured, staging_command
 from orchestration.report.document import Caution, Column, Document, Result, Table, words
 from orchestration.report.markup import literal
 from orchestration.runner.run_types import RunType
@@ -36,6 +37,11 @@ class EstimateRun(RunHeader, kw_only=True):
     assumed: str
     notes: list[str]
     follower_names: tuple[str, ...] = ()
+
+    @property
+    def replica_names(self) -> Sequence[str]:
+        attached = self.clusters[0].attached
+        return attached.replica_names if attached else ()
 
 
 def read(folder: Path) -> EstimateRun:
@@ -73,8 +79,9 @@ def document(run: EstimateRun, estimate: Prices) -> Document:
         *sentences.slower_commits(main.wait_ms, main.consequences),
         sentences.shortage(main.k, main.consequences.demand),
     ]
+    engine = recorded_engine(run.clusters[0].engine)
     capacity = [
-        not_measured(recorded_engine(run.clusters[0].engine), run.revealed.manager),
+        not_measured(staging_command(engine, run.revealed.manager, run.replica_names)),
         *sentences.capacity(main.wait_ms, main.consequences, estimate.commits_per_s),
     ]
     return Document(

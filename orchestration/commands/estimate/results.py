@@ -35,6 +35,8 @@ GRACE_S = 1.0
 BUSY_PER_S = 20
 # A standby that has not acknowledged a commit for this long counts as unresponsive, not as slow.
 HANGING_S = 5.0
+# Waits are alike if the shorter is this fraction of the longer.
+ALIKE = 0.9
 # Rarer waits for row locks occur on any busy server.
 CONTENDED_SHARE = 0.01
 # Polling can distinguish flushes up to about this rate.
@@ -169,9 +171,10 @@ class Consequences(msgspec.Struct, frozen=True, kw_only=True):
         among: The standbys whose acknowledgments count.
         is_current: Whether this setting is in force.
         added_ms: How much longer than today a commit would wait on average; at least 0.
-        demand: None if no client with a fixed pool would need notably more connections.
-        fastest, without_fastest_ms: The standby whose failure would raise the median wait most, and
-            that median. They are empty if commits would then block.
+        demand: None if no client with a fixed pool would spend a notable share of it on the wait.
+        without_fastest_ms: The highest median wait after the failure of one standby; None if
+            commits would then block.
+        fastest: The standbys whose failure would cause at least 90% of that wait.
         demand_without_fastest: The ``demand`` after that failure.
     """
 
@@ -179,7 +182,7 @@ class Consequences(msgspec.Struct, frozen=True, kw_only=True):
     is_current: bool = False
     added_ms: float = 0.0
     demand: Demand | None = None
-    fastest: str = ""
+    fastest: tuple[str, ...] = ()
     without_fastest_ms: float | None = None
     demand_without_fastest: Demand | None = None
 
@@ -318,7 +321,7 @@ def _consequences(
         return max(float(waits_s.mean() - today_s), 0.0)
 
     def demand(waits_s: NDArray[np.float64]) -> Demand | None:
-        pool = fullest(activity.pools, added_s(waits_s))
+        pool = fullest(activity.pools, float(waits_s.mean()), added_s(waits_s))
         return Demand(pool, pool.needed(added_s(waits_s))) if pool else None
 
     without_s = {}
@@ -330,15 +333,15 @@ def _consequences(
         if not (degraded := _wait_under(remaining, observed, names)).hangs:
             without_s[failed] = degraded.wait_s
     without_ms = {name: MS_PER_S * float(np.median(each)) for name, each in without_s.items()}
-    fastest = max(without_ms, key=lambda name: without_ms[name], default="")
+    worst = max(without_ms, key=lambda name: without_ms[name], default="")
     return Consequences(
         among=_awaited(listing),
         is_current=listing == current,
         added_ms=MS_PER_S * added_s(wait_s),
         demand=demand(wait_s),
-        fastest=fastest,
-        without_fastest_ms=without_ms.get(fastest),
-        demand_without_fastest=demand(without_s[fastest]) if fastest else None,
+        fastest=tuple(name for name in without_ms if without_ms[name] >= ALIKE * without_ms[worst]),
+        without_fastest_ms=without_ms.get(worst),
+        demand_without_fastest=demand(without_s[worst]) if worst else None,
     )
 
 
@@ -353,8 +356,8 @@ def _warnings(activity: Activity, flushes_per_s: float) -> Iterator[str]:
     if 0 < activity.sessions < per_flush and flushes_per_s < RESOLVED_FLUSHES_PER_S:
         yield (
             f"There were {per_flush:,.0f} commits per WAL flush, from at most "
-            f"{count(activity.sessions, 'session')}. Clients probably set synchronous_commit "
-            "= off, and no value of k protects such commits."
+            f"{count(activity.sessions, 'session')}. They probably have synchronous_commit "
+            "= off, with which no value of k protects them."
         )
 
 

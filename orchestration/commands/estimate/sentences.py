@@ -7,7 +7,7 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.estimate.results import Consequences, Demand
 from orchestration.report.capacity import commit_limit, is_much_slower, more_connections
 from orchestration.report.markup import code
-from orchestration.text import count, estimated, ms, seconds, shortened
+from orchestration.text import count, estimated, ms, seconds, series, shortened
 
 # A wait is a stall if it is this many times the median, and this much longer.
 STALL_RATIO: Final = 3
@@ -40,7 +40,8 @@ def slower_commits(wait_ms: dict[str, float | None], effects: Consequences) -> I
         yield f"With stalls of up to {seconds(longest / MS_PER_S)}, the mean was {ms(mean)}."
     if not (without_ms := effects.without_fastest_ms):
         return
-    text = f"If {code(effects.fastest)} fails, it is at least {ms(without_ms)}"
+    fastest = series(map(code, effects.fastest), "or")
+    text = f"If {fastest} fails, it is at least {ms(without_ms)}"
     demand = effects.demand_without_fastest
     if demand and demand.is_short and not (effects.demand and effects.demand.is_short):
         yield (

@@ -10,6 +10,7 @@ from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
     WITHOUT_WAIT,
     is_listed,
+    is_too_wide,
     listed_names,
     literal,
     quorum_of,
@@ -141,7 +142,7 @@ class Change:
         if now.exempt:
             yield (
                 f"`synchronous_commit` is off or local for {_code(now.exempt)}. Those commits are "
-                "unprotected at any k."
+                "unprotected at any k. Without that setting, they would pay the cost too."
             )
         elif now.level in WITHOUT_WAIT:
             yield (
@@ -151,7 +152,7 @@ class Change:
         if now.source == "command line":
             yield f"`{STANDBY_NAMES}` is set on the command line, which overrides these steps."
         others = [name for name in now.other_receivers if self._is_listed(name)]
-        if self.keeps_list and others:
+        if others:
             yield (
                 f"{series(map(_code, others))} can acknowledge commits, but cannot be promoted. "
                 f"List only standbys in `{STANDBY_NAMES}`."
@@ -167,8 +168,11 @@ class Change:
                 f"{series(map(_code, gone))} did not appear as a standby in the last reading. The "
                 "list and its cost hold only for the former roles; otherwise measure again."
             )
-        is_managed = self.policy.manager or self.policy.engine.agent_of
-        yield from self._not_excluded() if is_managed else self._no_longer_needed()
+        yield from self._not_excluded() if self._is_managed else self._no_longer_needed()
+
+    @property
+    def _is_managed(self) -> bool:
+        return bool(self.policy.manager or self.policy.engine.agent_of)
 
     def _not_excluded(self) -> Iterator[str]:
         """A manager's steps set k, but no list."""
@@ -211,8 +215,11 @@ class Change:
         return is_listed(name, self.now.standby_names or "")
 
     def _lists_too_many(self, reading: Reading) -> bool:
+        setting = reading.standby_names or ""
+        if not self._is_managed and is_too_wide(setting, len(reading.other_receivers)):
+            return True
         rejected = self.policy.left_out if self.policy.has_chosen_names else ()
-        return any(is_listed(name, reading.standby_names or "") for name in rejected)
+        return any(is_listed(name, setting) for name in rejected)
 
     def _has_policy(self, reading: Reading) -> bool:
         if reading.k != self.policy.k or self._lists_too_many(reading):

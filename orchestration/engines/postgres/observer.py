@@ -24,7 +24,12 @@ from orchestration.engines.interface.observer import (
 from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres, Receiver
 from orchestration.engines.postgres.managers import title_of
 from orchestration.engines.postgres.queries import error_of
-from orchestration.engines.postgres.syntax import listed_names, literal, standbys_to_list
+from orchestration.engines.postgres.syntax import (
+    is_too_wide,
+    listed_names,
+    literal,
+    standbys_to_list,
+)
 from orchestration.errors import UsageError
 
 if TYPE_CHECKING:
@@ -147,7 +152,9 @@ class WatchedPostgres(AttachedPostgres):
 
         proposed = [listing(k, is_chosen=is_chosen) for k in range(1, len(names) + 1)]
         current = None
-        if 0 < state.k <= len(names):
+        # The memo replaces such a setting, and its wait may be that of no standby.
+        is_replaced = not manager and is_too_wide(setting, len(state.quorum_setting.others))
+        if 0 < state.k <= len(names) and not is_replaced:
             in_force = listing(state.k, is_chosen=False)
             current = in_force._replace(is_by_priority=state.is_by_priority)
             if state.is_by_priority and manager and not service_named(manager):

@@ -72,6 +72,11 @@ def standbys_to_list(
     return next((names for names in (listed, counted) if len(names) >= k), standbys)
 
 
+def is_too_wide(setting: str, other_receivers: int) -> bool:
+    """Whether a wildcard lets receivers that are not standbys complete the quorum on their own."""
+    return listed_names(setting) == ["*"] and quorum_of(setting) <= other_receivers
+
+
 def is_listed(name: str, setting: str) -> bool:
     """PostgreSQL ignores case in these names, and reads even a quoted "*" as a wildcard."""
     return any(listed.lower() in {"*", name.lower()} for listed in listed_names(setting))

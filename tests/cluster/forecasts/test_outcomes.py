@@ -108,7 +108,7 @@ def test_pool_that_carries_todays_wait_gets_no_warning(site):
     site.configure(NAMES, "ANY 1 (*)")
     memo, before = site.follow_memo(Workload("-c 4 -R 45", ORDER))
     assert memo.answer.startswith("# Keep")
-    assert "connections" not in memo.results["Capacity"]
+    assert "more connections" not in memo.answer
     assert before.per_s == pytest.approx(45, rel=0.2)
 
 

@@ -43,13 +43,20 @@ class Reports:
         return name
 
     def estimate(
-        self, *, hanging=(False, False), activity=LIGHT, selection=None, url=URL, **revealed
+        self,
+        *,
+        hanging=(False, False),
+        activity=LIGHT,
+        selection=None,
+        url=URL,
+        replicas=(),
+        **revealed,
     ):
         name = self._name("estimate")
         observed = Waits(
             10.0, np.linspace(0, 10, 200), np.tile([[0.002], [0.005]], 200), [*hanging]
         )
-        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(url))
+        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(url, (), replicas))
         manifest = {
             "kind": "estimate",
             "run": name,
@@ -59,6 +66,7 @@ class Reports:
             "quorum_in_force": 0,
             "assumed": "synchronous_commit = on",
             "notes": [],
+            "follower_names": replicas,
         }
         (self.root / name).mkdir(parents=True)
         (self.root / name / "manifest.json").write_bytes(msgspec.json.encode(manifest))

@@ -83,6 +83,19 @@ def test_sweep_in_staging_does_not_hide_productions_setting(reports, answer, sta
     assert name not in answer().memo.answer
 
 
+def test_chosen_standbys_are_not_dropped_on_the_way_to_a_sweep(reports, answer):
+    name = reports.estimate(replicas=("s2",), **having(0, ""))
+    assert "--rate N --replica s2`" in answer().memo.results["Capacity"]
+    reports.sweep(**having(0, ""))
+    assert f"{name} counted only `s2`" in answer().memo.answer
+
+
+def test_pool_that_is_full_today_is_named(reports, answer):
+    today = Selection([ANY_1, ANY_2], ANY_1)
+    reports.estimate(activity=pool_of(2, busy=2.0), selection=today, **having(1, "ANY 1 (*)"))
+    assert "2.0 of its 2 connections" in answer().memo.results["Capacity"]
+
+
 def test_older_sweep_does_not_hide_a_shortage_of_connections(reports, answer):
     reports.sweep()
     name = reports.estimate(activity=pool_of(2))

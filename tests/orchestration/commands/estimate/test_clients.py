@@ -36,7 +36,7 @@ class App(NamedTuple):
         )
 
 
-def pools_of(*apps):
+def pools_of(*apps, flushes_per_s=500):
     sessions, ids, writes, transactions = Sessions(), 0, 0, SAMPLES
     for sample in range(SAMPLES):
         due = {app: 0 if sample % app.period else app.commits for app in apps}
@@ -45,7 +45,7 @@ def pools_of(*apps):
         ids += new_ids
         writes += sum(commits for app, commits in due.items() if app.ids)
         transactions += sum(due.values())
-    flushes = min(writes, 500 * DURATION_S)
+    flushes = min(writes, flushes_per_s * DURATION_S)
     commits = sessions.commits(Counters(ids, transactions), flushes, DURATION_S)
     return {pool.application: pool for pool in sessions.pools(commits, DURATION_S)}
 
@@ -55,6 +55,10 @@ def test_rate_is_that_of_commits_whatever_their_savepoints(connections, period, 
     pool = pools_of(App("web", connections, period, commits, ids))["web"]
     assert pool.commits_per_s == pytest.approx(50 * commits / period)
     assert pool.connections == connections
+
+
+def test_asynchronous_commits_are_not_taken_for_savepoints():
+    assert pools_of(App("web", 1, commits=2), flushes_per_s=5)["web"].commits_per_s == 100
 
 
 def test_client_that_only_reads_has_no_commits():
@@ -70,8 +74,8 @@ def test_worker_keeps_its_commits_beside_a_pool_that_mostly_reads():
 
 def test_batch_job_is_fuller_than_a_larger_pool():
     pools = pools_of(App("web", 20, period=3), App("import", 1, commits=3))
-    assert fullest(pools.values(), 0.06).application == "import"
-    assert fullest(pools.values(), 0.0) is None
+    assert fullest(pools.values(), 0.06, 0.06).application == "import"
+    assert fullest(pools.values(), 0.0, 0.0) is None
 
 
 def test_applications_of_one_role_are_also_one_pool():

@@ -239,7 +239,7 @@ def test_stall_is_in_the_headline():
         (Listing(1, ("b", "c")), r"1 of b and c .* 20\.0 ms.* If `b` fails, it is at least 80"),
         (Listing(1, ("b", "c", "a"), is_by_priority=True), r"for b .* 20\.0 ms.*`b` fails.* 80"),
         (Listing(1, ("b", "a", "c"), is_by_priority=True), r"for b .* 20\.0 ms per commit\.$"),
-        (Listing(2, ("a", "b", "c")), r"the 2 fastest standbys .* 20\.0 ms.* fails.* 80"),
+        (Listing(2, ("a", "b", "c")), r"the 2 fastest standbys .* 20\.0 ms.*`a` or `b` fails.* 80"),
     ],
 )
 def test_headline_is_about_the_setting_in_force(listing, words):
@@ -661,7 +661,7 @@ def test_asynchronous_commits_are_counted_and_named(cluster, estimate):
     assert code == 0, stderr
     assert 5 * estimated_waits["flushes"] < estimated_waits["commits"] <= next(commits)
     assert estimated_waits["quorums"][0]["waiting_most"] > 5
-    assert "Clients probably set synchronous_commit = off" in estimated_waits["warnings"][-1]
+    assert "probably have synchronous_commit = off" in estimated_waits["warnings"][-1]
     assert "synchronous_commit is off in database template1" in stderr
 
 

@@ -160,6 +160,8 @@ def test_wal_archiver_never_counts(servers, tmp_path):
             configure(servers, NAMES, "ANY 1 (*)")
             wait_until(lambda: "pg_receivewal" in verification_error(servers, runbook), "an error")
             assert "`pg_receivewal` can acknowledge" in runbook_for(servers).cautions[0]
+            assert runbook_for(servers).configuration
+            apply(servers, runbook_for(servers))
         finally:
             archiver.kill()
 

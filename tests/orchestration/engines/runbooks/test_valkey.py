@@ -100,5 +100,6 @@ def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(star
 
 def test_failover_includes_a_replica_that_was_left_out():
     memo = memo_for("valkey", followers=1, ack="memory", left_out=["10.0.0.3:6379"])
+    assert "A write may be only there" in memo.answer
     assert "excluded `10.0.0.3:6379`, but any replica can acknowledge" in memo["Data loss (RPO)"]
     assert "Both replicas must be reachable" in memo["Failover"]
