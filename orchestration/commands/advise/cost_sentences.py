@@ -186,4 +186,11 @@ def capacity_section(option: Option, advice: Advice) -> Iterator[Passage]:
             "application as its `host`, and N is your peak rate in tasks per second. Then repeat "
             "`advise`."
         )
+    if engine.quorum_is_of == "client":
+        sentences.append(
+            "CMD must give the application the k in `$QUORUMETER_K`, and URL must state the "
+            "application's present setting."
+        )
+    elif "CMD" in command:
+        sentences.append("CMD must make the cluster's manager apply the k in `$QUORUMETER_K`.")
     yield Passage(" ".join(sentences), command, "sh")

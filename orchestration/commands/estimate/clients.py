@@ -15,8 +15,8 @@ from orchestration.engines.interface.observer import Client, Counters, SessionGr
 
 # With fewer IDs per commit that was seen, the IDs are the better count.
 IDS_WITH_SAVEPOINTS: Final = 1.3
-# Up to this rate, few commits share both a flush and a sample of their session.
-COUNTABLE_PER_S: Final = 200
+# With fewer commits per poll of the WAL position, few of them fall between the same two polls.
+COUNTABLE_PER_POLL: Final = 0.2
 # A client that connects more often than this has no fixed pool.
 ON_DEMAND_PER_S: Final = 1.0
 # Connections that are busy for other reasons are no cost of the wait.
@@ -126,13 +126,13 @@ class Sessions:
     def seen_commits(self) -> int:
         return sum(tally.commits for tally in self._clients.values())
 
-    def commits(self, grown: Counters, flushes: float, duration_s: float) -> float:
+    def commits(self, grown: Counters, flushes: float, polls: int) -> float:
         """Return about how many transactions wrote and committed."""
         seen = max(flushes, self.seen_commits)
         if grown.transaction_ids < IDS_WITH_SAVEPOINTS * seen:
             return grown.transaction_ids
         share_flushes = self.seen_commits > 2 * flushes
-        if seen < COUNTABLE_PER_S * duration_s and not share_flushes:
+        if seen < COUNTABLE_PER_POLL * polls and not share_flushes:
             return seen
         of_clients = grown.commits - self.samples
         return max(seen, min(grown.transaction_ids, of_clients))

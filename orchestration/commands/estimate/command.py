@@ -159,7 +159,7 @@ def _watch(
     if flushes < SAMPLES_NEEDED["p50"]:
         raise ClusterError(_longer_run(command, flushes, observed.measured_s, "p50"))
     watched_s = observed.measured_s + GRACE_S
-    commits = sessions.commits(grown, flushes * watched_s / observed.measured_s, watched_s)
+    commits = sessions.commits(grown, flushes * watched_s / observed.measured_s, len(polls[0]))
     activity = Activity(
         ids_per_s=grown.transaction_ids / watched_s,
         commits_per_s=commits / watched_s,

@@ -4,7 +4,7 @@ from tests.cluster.forecasts.production import NAMES, ORDER, Workload, cost_ms, 
 
 
 def test_small_pool_is_in_the_headline_and_falls_behind(start):
-    site, pool = start(near=60, far=80), Workload("-c 4 -R 100", ORDER)
+    site, pool = start(near=60, far=80), Workload("-c 4 -R 160", ORDER)
     memo, _ = site.follow_memo(pool, duration_s=8)
     assert figure(memo, r"^. At k=1, `app0`.* would need # connections.* has 4 open") > 4
     assert cost_ms(memo) >= 55

@@ -85,6 +85,13 @@ def test_request_pays_for_each_of_its_commits(site):
     assert site.measure(workload).median_ms - before.median_ms == about(20 * cost_ms(memo))
 
 
+def test_small_pool_needs_the_stated_connections(site):
+    memo, _ = site.follow_memo(Workload("-c 4 -R 100", ORDER))
+    assert 5 < figure(memo, SHORTAGE) < 8
+    assert site.measure(Workload("-c 4 -R 100", ORDER), duration_s=5).per_s < 70
+    assert site.measure(Workload("-c 8 -R 100", ORDER), duration_s=5).per_s > 85
+
+
 def test_batch_job_is_named_among_other_clients(site):
     workloads = Workload("-c 1", ORDER + "\\sleep 4 ms\n"), Workload("-N -c 8 -R 10")
     memo, before = site.follow_memo(*workloads)

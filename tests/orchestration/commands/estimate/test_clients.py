@@ -46,7 +46,7 @@ def pools_of(*apps, flushes_per_s=500):
         writes += sum(commits for app, commits in due.items() if app.ids)
         transactions += sum(due.values())
     flushes = min(writes, flushes_per_s * DURATION_S)
-    commits = sessions.commits(Counters(ids, transactions), flushes, DURATION_S)
+    commits = sessions.commits(Counters(ids, transactions), flushes, polls=20 * SAMPLES)
     return {pool.application: pool for pool in sessions.pools(commits, DURATION_S)}
 
 

@@ -88,6 +88,8 @@ class Owner:
         options = dict(itertools.pairwise(self.site.sweep_options))
         values = {"URL": self.site.url, "FILE": "visitor.py", "N": "10"}
         values["CMD"] = options.get("--set-quorum", "true")
+        if self.site.url.startswith(("valkey", "redis")):
+            values["URL"] += "?replicas=0"
         filled = [values.get(word, word) for word in arguments]
         handler = partial(SimpleHTTPRequestHandler, directory=self.folder)
         with ThreadingHTTPServer((HOST, 0), handler) as server:
