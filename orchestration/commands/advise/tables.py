@@ -109,9 +109,9 @@ def metric_of(advice: Advice) -> str:
     return " or ".join(dict.fromkeys(metrics))
 
 
-def tables(advice: Advice) -> tuple[Table, Table, Table]:
-    """Return the evidence for the choice, and further results on failovers and on performance."""
-    return _evidence(advice), _failovers(advice), _performance(advice)
+def tables(advice: Advice) -> tuple[Table, ...]:
+    """Return the evidence for the choice, and then the tables for the details."""
+    return _evidence(advice), _failovers(advice), _performance(advice), _risk(advice)
 
 
 def _by_quorum(advice: Advice, columns: Sequence[Column]) -> list[Column]:
@@ -148,13 +148,10 @@ def _failovers(advice: Advice) -> Table:
     options = advice.options
     columns, caption = [], ""
     if any(option.outcome for option in options):
-        caption = f"{FAILOVERS} {EVIDENCE}"
+        caption = FAILOVERS
         columns += [
             words(_chaos_heading("writes lost", advice), [*map(_writes_lost, options)]),
             words(_chaos_heading("write downtime", advice), [*map(_downtime, options)]),
-            words("worst fault", [*map(_worst_fault, options)]),
-            Column("risk in worst fault", [*map(_loss_bound, options)]),
-            Column("forced promotions", [*map(_forced, options)]),
         ]
     nouns = {recorded_engine(option.engine).follower_noun for option in options}
     followers = plural(nouns.pop()) if len(nouns) == 1 else "followers"
@@ -165,6 +162,21 @@ def _failovers(advice: Advice) -> Table:
         columns=_by_quorum(advice, columns),
         caption=caption,
         look="words",
+    )
+
+
+def _risk(advice: Advice) -> Table:
+    options = advice.options
+    columns = [
+        words("worst fault", [*map(_worst_fault, options)]),
+        Column("risk in\nworst fault", [*map(_loss_bound, options)]),
+        Column("forced\npromotions", [*map(_forced, options)]),
+    ]
+    is_tested = any(option.outcome for option in options)
+    return Table(
+        heading="Risk of data loss at each k",
+        columns=_by_quorum(advice, columns if is_tested else []),
+        caption=EVIDENCE,
     )
 
 

@@ -88,10 +88,25 @@ def test_folder_runs_the_scenario_that_is_named(leader_url, tmp_path):
     assert {name: operation.ok for name, operation in result.operations.items()} == {"write": 50}
 
 
+# On a busy machine, a time limit can expire before the first response.
+QUIT_AFTER_A_READ = """
+import gevent
+from locust import events
+
+@events.init.add_listener
+def _(environment, **_):
+    @events.request.add_listener
+    def _(request_type, **_):
+        if request_type == "GET":
+            gevent.spawn(environment.runner.quit)
+"""
+
+
 def test_ordinary_locustfile_runs_in_plain_locust(leader_url, tmp_path):
     """Locust exits with 1 if a request has failed."""
-    file = str(LOCUSTFILES / "http_user.py")
-    done = locust("-f", file, "--headless", "--host", leader_url, "-t", "3s", folder=tmp_path)
+    (tmp_path / "ending.py").write_text(QUIT_AFTER_A_READ)
+    files = f"{LOCUSTFILES / 'http_user.py'},ending.py"
+    done = locust("-f", files, "--headless", "--host", leader_url, folder=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "PUT" in done.stderr + done.stdout
 

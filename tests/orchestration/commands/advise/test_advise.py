@@ -75,7 +75,7 @@ def test_without_requirements_the_smallest_k_without_data_loss_is_chosen():
     assert [*results] == ["Cost", "Capacity", "Benefit", "Downtime", "After a failover", "New risk"]
     assert "+13.4 ms" in results["Cost"]
     assert re.findall(r"\d+ of \d+", results["Benefit"]) == ["0 of 60", "60 of 60"]
-    assert "≤ 4.9%" in memo_of(advised)["Failovers at each k"]
+    assert "≤ 4.9%" in memo_of(advised)["Risk of data loss at each k"]
 
 
 def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
@@ -704,7 +704,7 @@ def test_page_shows_zone_failures_and_forced_promotions():
     advised = with_rounds(rounds, 2)
     page = document(advised, "")
     assert 0.25 in [bars[0].get_width() for bars in page.chart.draw().axes[1].containers]
-    assert "| 15 of 60 |" in memo_of(advised)["Failovers at each k"]
+    assert "| 15 of 60 |" in memo_of(advised)["Risk of data loss at each k"]
     assert "zone failures" not in memo_of(advised)["Not tested"]
 
 
