@@ -312,6 +312,8 @@ class PlannedTrial:
         pilot_step: its number among the trials of the pilot, from 1; 0 for other trials.
         key_prefix: what an existing cluster requires before the keys of its load.
         users, warmup_s: what scheduled tasks need; None for the scenario's.
+        head_start: how many tasks each plain Locust user runs before the warm-up.
+        purpose: the name of a load that only prepares trials, such as "survey".
     """
 
     block: int
@@ -325,10 +327,14 @@ class PlannedTrial:
     key_prefix: str = ""
     users: int | None = None
     warmup_s: float | None = None
+    head_start: int = 0
+    purpose: str = ""
 
     @property
     def folder(self) -> str:
         """Name of the trial's folder, unique in the run."""
+        if self.purpose:
+            return self.purpose
         first = "burnin" if self.attempt == BURN_IN else f"block{self.block}"
         parts = [f"pilot{self.pilot_step}" if self.pilot_step else first, f"k{self.k}", self.ack]
         if self.rate_per_s is not None:

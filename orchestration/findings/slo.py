@@ -11,7 +11,9 @@ from orchestration.trials.delivery import has_kept_up
 from orchestration.trials.evidence import has_many_errors
 
 # With these reasons, failed requests say nothing about the store.
-_NOT_ABOUT_THE_STORE = frozenset({Code.ENDED_EARLY, Code.WRITES_MISSING, Code.OTHER_WRITER})
+_NOT_ABOUT_THE_STORE = frozenset(
+    {Code.ENDED_EARLY, Code.START_FAILED, Code.WRITES_MISSING, Code.OTHER_WRITER}
+)
 
 
 def for_slo(row: TrialRow, objective: Threshold) -> TrialRow:

@@ -53,7 +53,8 @@ if TYPE_CHECKING:
     UserClasses = Mapping[str, type[locust.User]]
 
 _LOAD_OPTIONS = {
-    f"--{name.replace('_', '-')}": name for name in (*SETTINGS, "engine", "results_dir")
+    f"--{name.replace('_', '-')}": name
+    for name in (*SETTINGS, "engine", "results_dir", "head_start")
 }
 _KIND_OF_BASE: dict[str, Kind] = {"SqlUser": "sql", "KvUser": "key-value"}
 _load_locustfiles = locust.main.merge_locustfiles_content

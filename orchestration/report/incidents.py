@@ -8,11 +8,14 @@ from typing import Final, NamedTuple
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.findings.settling import is_long_enough, remaining_shift, silent_tasks
 from orchestration.findings.waiting import doubt_about_wait
+from orchestration.load.contract.behavior import merged_mix
 from orchestration.load.contract.tasks import merged_tasks
 from orchestration.report import sections
 from orchestration.report.document import Caution
 from orchestration.report.markup import code, literal
+from orchestration.runs.reasons import Code, merge_reasons
 from orchestration.runs.records import ConfigurationKey, Run
 from orchestration.text import count, seconds, series, shortened
 from orchestration.trials.evidence import has_many_errors
@@ -22,6 +25,8 @@ NAME_CHARACTERS: Final = 60
 # Older versions recorded no stalls. They show as a p99 of this many times the uncorrected p99.
 STALL_RATIO: Final = 2.0
 MIX_TOLERANCE: Final = 0.05
+# Even a check of a healthy application can take this long.
+SLOW_RECOVERY_S: Final = 15.0
 
 
 def incidents(run: Run, configurations: Sequence[Configuration], name: str = "") -> list[Caution]:
@@ -66,7 +71,70 @@ def wait_doubts(run: Run, name: str) -> list[Caution]:
     )
 
 
-def mix_warnings(run: Run) -> Iterator[Caution]:
+def application_warnings(run: Run) -> Iterator[Caution]:
+    """Yield what only a plain locustfile can have."""
+    yield from _failed_starts(run)
+    yield from _unsettled_mix(run)
+    yield from _mix_of_classes(run)
+    yield from _slow_recoveries(run)
+
+
+def _failed_starts(run: Run) -> Iterator[Caution]:
+    failed = [(row.cause, row) for row in run.rows if row.cause.code == Code.START_FAILED]
+    for reason, rows in merge_reasons(failed):
+        trials = f"{len(rows)} of {count(len(run.rows), 'trial')}"
+        yield Caution(f"In {trials}, {literal(reason.describe())}.", reason.remedy)
+
+
+def _unsettled_mix(run: Run) -> Iterator[Caution]:
+    if (stages := run.manifest.survey) is None:
+        return
+    remedy = "Give users the state of a long run in `on_start`, or raise --warmup."
+    if not is_long_enough(stages):
+        yield Caution(
+            "The mix of requests may not have settled, because the survey of long-lived users was "
+            "too slow, or failed (see `trials/survey/locust.log`).",
+            remedy,
+        )
+        return
+    # An overload cuts tasks short, and draws on users that are rarely needed.
+    rows = [row for row in run.rows if row.status not in {"invalid", "saturated"}]
+    measured = [
+        merged_mix([row.behavior.mix for row in rows if row.behavior and row.k == k])
+        for k in sorted({row.k for row in rows})
+    ]
+    if shift := remaining_shift(stages, measured):
+        yield Caution(
+            "The mix of requests has not settled, so the results may not hold for a long run. As "
+            f"users run longer, {code(shortened(shift.name, NAME_CHARACTERS))} goes from "
+            f"{100 * shift.young:.0f} to {100 * shift.old:.0f} requests per 100 tasks.",
+            remedy,
+        )
+    elif silent := silent_tasks(merged_mix([*stages, *measured])):
+        yield Caution(
+            f"{series([*map(code, silent[:MOST_NAMED])])} never sent a request. Unless that is "
+            "intended, the mix of requests has not settled.",
+            remedy,
+        )
+
+
+def _slow_recoveries(run: Run) -> Iterator[Caution]:
+    times_s = [
+        each.within_s
+        for each in run.manifest.recoveries
+        if each.within_s is not None and each.within_s > SLOW_RECOVERY_S
+    ]
+    if any(each.within_s is None for each in run.manifest.recoveries):
+        yield Caution("After an overload, the application did not recover.")
+    elif times_s:
+        longest_s = math.ceil(max(times_s))
+        yield Caution(
+            f"After an overload, the application took up to {longest_s} s to recover.",
+            "The trials waited for that, but its users would see an outage.",
+        )
+
+
+def _mix_of_classes(run: Run) -> Iterator[Caution]:
     """Warn if response times, and not only pauses, decide the mix of classes in plain Locust."""
     usable = [row for row in run.rows if row.tasks and row.status != "saturated"]
     base_k = min((row.k for row in usable), default=0)

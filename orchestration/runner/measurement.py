@@ -25,14 +25,15 @@ from orchestration.engines.interface.capabilities import (
     quorum_setting_of,
 )
 from orchestration.errors import CleanupError, ClusterError, TooFewFollowersError
-from orchestration.load.contract.tasks import LONGEST_DRAIN_S
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
 from orchestration.runner.measured_application import MeasuredApplication
+from orchestration.runner.readiness import Readiness
 from orchestration.runner.task_needs import TaskNeeds
 from orchestration.runs.folder import timestamp
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
+from orchestration.runs.records import Recovery
 from orchestration.system.interrupt import Interrupted
 from orchestration.text import count, plural
 from orchestration.trials.last_write import LastWriteWatch
@@ -68,9 +69,8 @@ if TYPE_CHECKING:
 
 
 WATCH_INTERVAL_S = 5.0
-QUIET_S = 1.0
 MOST_REPLACED_ATTEMPTS = 3
-"""How often one trial is repeated because it has lost a worker, or had too few users."""
+"""How often one trial is repeated because it has lost a worker, or its users were not ready."""
 # All trials of a run share these; an existing cluster may have changed them before a resume.
 _SHARED_FIELDS = ("ack", "delay_ms", "delay_model")
 
@@ -161,6 +161,13 @@ class Measurement:
             say=progress.say,
         )
         self._needs = TaskNeeds(scenario)
+        self._readiness = Readiness(
+            scenario,
+            send=self._send_unmeasured,
+            record=run.record,
+            say=progress.say,
+            recoveries=msgspec.convert(run.manifest.get("recoveries", []), list[Recovery]),
+        )
         self._has_stopped = False
         self._has_new_load = False
         self._next_watch_s = 0.0
@@ -202,7 +209,7 @@ class Measurement:
         """Run one trial and return its row, which the caller passes to `keep` or `set_aside`.
 
         An attempt that loses a worker is set aside here, and repeated with the replacement. So is
-        one whose scheduled tasks needed more users or a longer warm-up, which the next one gets.
+        one that needed more users, a longer warm-up or a head start, which the next one gets.
         In a quick sweep, the load is sent only for the first call of each block and cluster.
 
         Raises:
@@ -211,7 +218,8 @@ class Measurement:
         row, failure = self._attempt(trial)
         planned = replace(trial, attempt=1)
         for _ in range(0 if trial.attempt == BURN_IN else MOST_REPLACED_ATTEMPTS):
-            if not (isinstance(failure, LostWorkerError) or self._needs.would_help(trial, row)):
+            would_help = self._needs.would_help(trial, row) or self._readiness.needs_repeat(row)
+            if not (isinstance(failure, LostWorkerError) or would_help):
                 break
             self.set_aside(planned, row)
             row, failure = self._attempt(replace(trial, attempt=self.repeats[planned] + 1))
@@ -236,12 +244,15 @@ class Measurement:
     def _attempt(self, trial: PlannedTrial) -> tuple[TrialRow, LoadgenError | None]:
         spec = self.scenario.cluster_of(trial)
         self._check_followers(trial.k, spec)
+        self._readiness.prepare()
         cluster = self._clusters.use(spec)
-        trial = self._needs.provided_for(trial)
+        trial = replace(self._needs.provided_for(trial), head_start=self._readiness.head_start)
         planned = self.scenario.run_of(trial)
         if (run := self._shared.get(planned)) is None:
             self.progress.trial_started(planned, self._trials_run)
             run = self._load(planned, cluster, spec)
+            if run.failure:
+                self.progress.say(str(run.failure))
         result = run.result
         if self.scenario.is_quick:
             self._shared[planned] = run
@@ -264,27 +275,16 @@ class Measurement:
             own_exit_code=own_exit_code(self._folder.trial(planned)),
         )
         self._needs.learn(row)
-        if self.scenario.schedules_tasks and row.status != "ok":
-            self._await_quiet(cluster, row)
+        self._readiness.learn(trial, row, result)
         return row, run.failure
 
-    def _await_quiet(self, cluster: Cluster, row: TrialRow) -> None:
-        """An application goes on with the requests that its clients have given up."""
-        if not (row.errors or row.unfinished):
-            return
-        deadline_s = time.monotonic() + LONGEST_DRAIN_S
-        position = self._position(cluster)
-        while position is not None:
-            time.sleep(QUIET_S)
-            before, position = position, self._position(cluster)
-            if position == before:
-                return
-            if time.monotonic() > deadline_s:
-                self.progress.say(
-                    f"The database is still being written to {LONGEST_DRAIN_S:.0f} s after the "
-                    "trial. If that is the application's backlog, it can slow the next trial."
-                )
-                return
+    def _send_unmeasured(self, load: PlannedTrial) -> tuple[TrialResult, LoadgenError | None]:
+        spec = self.scenario.cluster_of(load)
+        self.check_leader()
+        self.progress.show(load.purpose)
+        run = self._load(load, self._clusters.use(spec), spec)
+        self._application.check(has_responded=False, at_s=0.0)
+        return run.result, run.failure
 
     def keep(self, row: TrialRow) -> None:
         append_row(self._folder.rows, row)
@@ -387,7 +387,6 @@ class Measurement:
         except UnfitWorkerError:
             raise
         except LoadgenError as error:
-            self.progress.say(str(error))
             result = empty_result()
             failure = error
         if isinstance(cluster, AttachedCluster):

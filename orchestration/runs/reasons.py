@@ -24,6 +24,7 @@ class Code(StrEnum):
     # Of one trial.
     ENDED_EARLY = "ended_early"
     LOAD_FAILED = "load_failed"
+    START_FAILED = "start_failed"
     NO_SUCCESS = "no_success"
     REPLICAS_DIFFER = "replicas_differ"
     REPLICAS_UNCHECKED = "replicas_unchecked"
@@ -87,6 +88,11 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
         "the load generator stopped before the end of the trial", _READ_LOGS
     ),
     Code.LOAD_FAILED: _Wording("{text}"),
+    Code.START_FAILED: _Wording(
+        "{name} failed {failed:time} in on_start ({error}), so not every user sent its usual load",
+        "Users log in anew for each trial, so lift any limit on logins, or use more accounts. If "
+        "the failure is expected, accept it with `catch_response=True`.",
+    ),
     Code.NO_SUCCESS: _Wording("no request succeeded", _READ_LOGS),
     Code.REPLICAS_DIFFER: _Wording("the data on a {follower} differs from the {leader}'s"),
     Code.REPLICAS_UNCHECKED: _Wording(

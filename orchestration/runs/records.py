@@ -32,6 +32,7 @@ from orchestration.input_files import (
     read_lines,
     why_unreadable,
 )
+from orchestration.load.contract.behavior import Behavior, Mix
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.load.contract.tasks import Tasks
 from orchestration.runs import released_reasons
@@ -198,6 +199,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
             names.
         own_exit_code: the exit code that a locustfile set, which the run ignores; absent if 0.
         tasks: only for plain Locust users at a fixed rate, which counts their tasks.
+        behavior: only for plain Locust users.
         backlogs: with ``tasks``, the ``open_at_start`` and ``open_at_end`` of each request name.
         fastest_ms: with ``tasks``, the shortest latency of each request name.
         stall_ms: the length of the longest stall; absent if there was none.
@@ -265,6 +267,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     node_ids: dict[str, str] = {}
     own_exit_code: int = 0
     tasks: Tasks | None = None
+    behavior: Behavior | None = None
     backlogs: dict[str, tuple[int, int]] = {}
     fastest_ms: dict[str, float] = {}
     stall_ms: float = 0.0
@@ -339,6 +342,22 @@ class Settings(msgspec.Struct, frozen=True):
     custom: CustomWorkload | None = None
 
 
+class Recovery(msgspec.Struct, frozen=True):
+    """The wait for an application after a trial that overloaded it.
+
+    Attributes:
+        k, rate: those of that trial.
+        within_s: the time from the end of the trial to the end of the first check that passed; None
+            if none did.
+        failed_checks: how many checks failed.
+    """
+
+    k: int
+    rate: float | None
+    within_s: float | None
+    failed_checks: int
+
+
 class RunHeader(msgspec.Struct, kw_only=True):
     """The fields of ``manifest.json`` that every type of run has, beside its clusters.
 
@@ -392,6 +411,10 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         pilot: None or absent without a pilot.
         skipped_quorums: the values of k whose trials a sweep skipped, because too few followers
             could acknowledge writes.
+        survey: the tasks of a locustfile's users in a long run, by user class and task. The stages
+            begin after 0, 4, 8, 16, 24, 32, 48, 64 and 128 tasks. Absent without a survey, and
+            empty if it failed.
+        recoveries: the waits for an overloaded application; absent without any.
     """
 
     run: str
@@ -424,6 +447,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     planned_trials: int | None = None
     pilot: Pilot | None = None
     skipped_quorums: tuple[int, ...] = ()
+    survey: list[Mix] | None = None
+    recoveries: list[Recovery] = []
 
     def __post_init__(self) -> None:
         _ = self.settings  # a damaged scenario must fail while the file is read

@@ -8,6 +8,7 @@ import math
 from typing import Final
 
 from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.load.contract.behavior import commonest_error
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, TrialStatus
 from orchestration.trials.delivery import find_missed_rate, find_overload
@@ -51,6 +52,7 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
     the rate of its tasks.
     """
     rules = (
+        _find_failed_start,
         _find_invalid,
         _find_miscount,
         _find_connections,
@@ -175,6 +177,15 @@ def excessive_send_lag(
     if samples < SEND_LAG_SAMPLES or lag_ms <= limit_ms:
         return None
     return Reason(Code.SEND_LAG, {"lag_ms": lag_ms, "limit_ms": limit_ms})
+
+
+def _find_failed_start(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """A user whose login failed may skip its writes, or be redirected, without a further error."""
+    if not evidence.start_errors:
+        return None
+    name, error = commonest_error(evidence.start_errors)
+    failed = evidence.start_errors[name][error]
+    return "invalid", Reason(Code.START_FAILED, {"name": name, "error": error, "failed": failed})
 
 
 def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:

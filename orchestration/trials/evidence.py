@@ -1,7 +1,7 @@
 """What is known of a trial when its status is decided. Pure."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -97,6 +97,7 @@ class Evidence:
     is_pgbench: bool = False
     stalled: float = 0.0
     tasks: Tasks | None = None
+    start_errors: Mapping[str, Mapping[str, int]] | None = None
     backlogs: Sequence[Backlog] = ()
     warmup_s: float = 0.0
     measured_s: float = 1.0

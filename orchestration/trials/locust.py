@@ -20,6 +20,7 @@ from orchestration.config.scenario import PlannedTrial, Scenario, Workload
 from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract import user_folders
+from orchestration.load.contract.behavior import LONGEST_HEAD_START_S
 from orchestration.load.contract.locustfile import EXIT_CODE_FILE, PROGRAM, URL_VARIABLE
 from orchestration.load.contract.passwords import mask_files, mask_urls
 from orchestration.load.contract.plan import (
@@ -98,7 +99,8 @@ def make_runner(
             workers=workers,
             environment=variables,
             cores=cores.generator,
-            has_html=has_html,
+            has_html=has_html and not trial.purpose,
+            head_start=trial.head_start,
         )
         return run_locust(locust_run, on_progress=on_row, on_poll=on_poll, start=start)
 
@@ -137,7 +139,7 @@ def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
     return LoadPlan(
         **{name: value for name, value in settings.items() if value is not None},
         rate_per_s=trial.rate_per_s or scenario.rate_per_s or 0.0,
-        warmup_s=trial.warmup_s or scenario.warmup_s,
+        warmup_s=scenario.warmup_s if trial.warmup_s is None else trial.warmup_s,
         duration_s=trial.duration_s or scenario.duration_s or 0.0,
         total_requests=scenario.total_requests or 0,
         workload=scenario.workload if scenario.workload in YCSB_WORKLOADS else YCSB_WORKLOADS[0],
@@ -214,6 +216,7 @@ class LocustRun:
         workers: run these processes; without them Locust forks its own.
         environment: variables in addition to those of this process.
         has_html: whether Locust also writes its own HTML page, of about 1 MB.
+        head_start: how many tasks each plain Locust user runs before the warm-up.
     """
 
     scenario: str
@@ -229,6 +232,7 @@ class LocustRun:
     environment: Mapping[str, str] | None = None
     cores: tuple[int, ...] = ()
     has_html: bool = False
+    head_start: int = 0
 
     @property
     def schedules_tasks(self) -> bool:
@@ -251,8 +255,8 @@ class LocustRun:
             planned_s += max(
                 records / SLOW_LOADING_KEYS_PER_S, records * size / SLOW_LOADING_BYTES_PER_S
             )
-        if self.schedules_tasks:
-            planned_s += LONGEST_LOGINS_S + LONGEST_DRAIN_S
+        if self.schedules_tasks or self.head_start:
+            planned_s += LONGEST_LOGINS_S + LONGEST_HEAD_START_S + LONGEST_DRAIN_S
         return planned_s + DEADLINE_SLACK_S
 
 
@@ -421,6 +425,8 @@ def command_line(locust_run: LocustRun) -> list[str]:
     }
     if not locust_run.url:
         del options["host"]
+    if locust_run.head_start:
+        options["head-start"] = locust_run.head_start
     if locust_run.has_html:
         options["html"] = folder / LOCUST_PAGE
     flags = ["--headless", "--only-summary"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
@@ -12,7 +11,7 @@ from orchestration.findings.configurations import latency_effect, valid_among
 from orchestration.findings.figure import UNRELIABLE, Figure, Origin
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
 
     from orchestration.commands.advise.summary import Advice, Option
     from orchestration.findings.configurations import Configuration, Operation
@@ -29,16 +28,6 @@ class Cost(NamedTuple):
     @property
     def mark(self) -> str:
         return self.added.mark if self.added else ""
-
-
-def slowest_request(configurations: Iterable[Configuration]) -> str:
-    """Return the request that slows most over all k; "" if the workload names none."""
-    added_ms: dict[str, float] = defaultdict(float)
-    for configuration in configurations:
-        for name, operation in configuration.operations.items():
-            if operation.slowdown_ms is not None and not operation.is_handful:
-                added_ms[name] += operation.slowdown_ms
-    return max(added_ms, key=lambda name: added_ms[name], default="")
 
 
 def result_of(configuration: Configuration, request: str) -> Configuration | Operation | None:

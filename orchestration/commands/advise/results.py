@@ -9,7 +9,7 @@ from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.commands.advise import existing, in_force, limits, observing, rehearsals
-from orchestration.commands.advise.cost import main_cost, slowest_request
+from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.evidence import LOSS_EVENTS, evidence_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
 from orchestration.commands.advise.joining import (
@@ -53,6 +53,7 @@ from orchestration.commands.saturate.results import (
     rate_in_words,
     summarise,
 )
+from orchestration.commands.sweep.headline import main_configuration
 from orchestration.commands.sweep.results import reported_configurations
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
@@ -62,9 +63,10 @@ from orchestration.engines.interface.unknown import (
     known_ack,
 )
 from orchestration.findings.configurations import Configuration, valid_among
+from orchestration.findings.ranking import slowest_request
 from orchestration.findings.wording import piloted_options, request_noun, server_warnings, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
-from orchestration.report.incidents import incidents, mix_warnings
+from orchestration.report.incidents import application_warnings, incidents
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Manifest, Run, RunHeader
@@ -106,7 +108,9 @@ class _Advisor:
             # An estimate has the read replicas too.
             self._followers = max(reading.followers or 0 for reading in self._cluster.readings)
         self._latencies = _latencies(subject, self._ack)
-        self._request = slowest_request(self._latencies.values())
+        swept = [*self._latencies.values()]
+        main = main_configuration(swept, subject.sweep.manifest) if subject.sweep else None
+        self._request = slowest_request(swept, main)
         self._per_task = requests_per_task(*_benchmarks(subject))
         self._waits = _estimated_waits(subject, self._ack)
         self._rates = _max_throughputs(subject, self._ack)
@@ -226,10 +230,13 @@ class _Advisor:
         if sweep:
             found[sweep.manifest.run] = [
                 *incidents(sweep, [*self._latencies.values()]),
-                *mix_warnings(sweep),
+                *application_warnings(sweep),
             ]
         if search:
-            found[search.run.manifest.run] = [*at_final_rates(search, summarise(search))]
+            found[search.run.manifest.run] = [
+                *at_final_rates(search, summarise(search)),
+                *application_warnings(search.run),
+            ]
         return [f"{literal(run)}: {each.cause}" for run, all_ in found.items() for each in all_]
 
     def _describe_existing_cluster(self) -> None:

@@ -31,7 +31,7 @@ from orchestration.report.document import (
     Table,
     words,
 )
-from orchestration.report.incidents import incidents, mix_warnings
+from orchestration.report.incidents import application_warnings, incidents
 from orchestration.report.markup import literal
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
@@ -74,7 +74,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
         warnings=suggestion.after(
             [
                 *map(Caution, wording.server_warnings(search.run)),
-                *mix_warnings(search.run),
+                *application_warnings(search.run),
                 *at_final_rates(search, summary),
                 *_warnings(summary),
             ]

@@ -15,7 +15,7 @@ from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.load.contract.silences import SHORTEST_STALL_MS
 from orchestration.report import marks, sections
 from orchestration.report.document import Caution, Judgement
-from orchestration.report.incidents import incidents, mix_warnings, often_failing
+from orchestration.report.incidents import application_warnings, incidents, often_failing
 from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
@@ -161,7 +161,7 @@ def _notes(
         (note.reason, configuration.key)
         for configuration in configurations
         for note in configuration.remarks
-        if note.reason.code not in METHOD_NOTES | REPLICA_NOTES
+        if note.reason.code not in METHOD_NOTES | REPLICA_NOTES | {Code.START_FAILED}
         and not (note.missing and configuration.shown_ms)
     ):
         why = literal(reason.describe(run.manifest.engine).removesuffix("."))
@@ -224,7 +224,7 @@ def _conditions(
     yield from _incidents(run, configurations)
     yield from _slow_catch_up(configurations)
     yield from _late_read(run)
-    yield from mix_warnings(run)
+    yield from application_warnings(run)
     if exit_codes := sorted({row.own_exit_code for row in run.rows} - {0}):
         trials = count(sum(bool(row.own_exit_code) for row in run.rows), "trial")
         yield Caution(

@@ -13,12 +13,13 @@ from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep import derived
 from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
-from orchestration.commands.sweep.requests import decimals_of, names_by_cost
+from orchestration.commands.sweep.requests import decimals_of
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.config.limits import format_quorums
 from orchestration.findings import wording
 from orchestration.findings.configurations import measured_ms, response_times
 from orchestration.findings.figure import text_of
+from orchestration.findings.ranking import names_by_cost
 from orchestration.findings.validity import model_of
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import (

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import effect_of
 from orchestration.commands.sweep.derived import is_derived
-from orchestration.commands.sweep.requests import names_by_cost
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -22,6 +21,7 @@ from orchestration.findings.configurations import (
     throughput_change,
 )
 from orchestration.findings.figure import text_of
+from orchestration.findings.ranking import slowest_request
 from orchestration.report.incidents import failure_in_words, often_failing
 from orchestration.report.markup import code
 from orchestration.runs.records import WRITE
@@ -107,8 +107,7 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     noun = wording.request_noun(run.manifest)
     subject = plural(noun if run.manifest.custom else main.operation.replace("_", "-"))
     results: tuple[Configuration | Operation, Configuration | Operation] = main, baseline
-    names = names_by_cost([main], main) if run.manifest.custom else []
-    if len(names) > 1 and (name := next((name for name in names if _has_cost(name, main)), None)):
+    if len(main.operations) > 1 and (name := slowest_request([], main)):
         subject = code(shortened(name, 80))
         results = main.operations[name], baseline.operations[name]
     elif main.is_handful and main.headline_ok:
@@ -201,16 +200,10 @@ def _overload(run: Run, configurations: Sequence[Configuration]) -> tuple[str, s
         amount = f"{fixed(requests_per_s, decimals_for([requests_per_s]))} requests/s"
         sustains = f"{named(sustaining, 'sustains', 'sustain')} that rate"
         clauses.append(f"{sustains} ({amount})" if sustaining[0].tasks else sustains)
-    names = names_by_cost(behind[:1], behind[0])
-    slowest = next((name for name in names if _has_cost(name, behind[0])), None)
-    if slowest and len(names) > 1 and sustaining:
+    slowest = slowest_request(behind, None)
+    if slowest and len(behind[0].operations) > 1 and sustaining:
         clauses.append(f"{code(shortened(slowest, 80))} slows most, apart from queueing")
     return title, ", and ".join(clauses)
-
-
-def _has_cost(name: str, main: Configuration) -> bool:
-    request = main.operations[name]
-    return request.shown_cost_ms is not None and not request.is_handful
 
 
 def many_failures(run: Run, configurations: Sequence[Configuration]) -> str:

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, merge_histograms
-from orchestration.findings.configurations import configurations_of, latency_effect, measured_ms
-from orchestration.findings.figure import TOO_LOW, text_of
+from orchestration.findings.configurations import configurations_of, measured_ms
+from orchestration.findings.figure import text_of
+from orchestration.findings.ranking import names_by_cost
 from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
 from orchestration.report.marks import LEGEND
 from orchestration.runs.records import OperationRow, Run, TrialRow, response_histogram
-from orchestration.text import latency_decimals
+from orchestration.text import ABSENT, fixed, latency_decimals
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,21 +57,6 @@ def _pooled(row: TrialRow, names: set[str]) -> TrialRow:
     return replace(row, operations=other_operations)
 
 
-def names_by_cost(configurations: Sequence[Configuration], main: Configuration | None) -> list[str]:
-    """Return all request names by what the main k adds to them, significant increases first."""
-    operations = main.operations if main else {}
-
-    def added_ms(name: str) -> tuple[bool, float]:
-        if name not in operations or (added := operations[name].shown_cost_ms) is None:
-            return False, -math.inf
-        # A request must not drop out of sight because it also fails.
-        is_real = latency_effect(operations[name], "mean") == "higher" or added.mark == TOO_LOW
-        return is_real, operations[name].slowdown_ms or 0.0
-
-    names = sorted({name for configuration in configurations for name in configuration.operations})
-    return sorted(names, key=added_ms, reverse=True)
-
-
 def _succeeded(configurations: Sequence[Configuration]) -> set[str]:
     """Return the names with a latency. The others appear only in the table of failures."""
     return {
@@ -108,10 +93,22 @@ def overview(
                 spares_at=2,
             )
         )
+    if main:
+        rates = [_rate(main, name) for name in names]
+        columns.append(Column(f"per second at k={main.k}", rates, rank=1))
     caption = (
         f"Values with a sign are added to the latency at k={base_k}.{sections.margin_note(columns)}"
     )
     return Table(columns=columns, caption=caption, look="named")
+
+
+def _rate(configuration: Configuration, name: str) -> str:
+    """Return how many requests of a name were sent per second."""
+    if not configuration.measured_s:
+        return ABSENT
+    request = configuration.operations.get(name)
+    sent = request.ok + sum(request.errors.values()) if request else 0
+    return fixed(sent / configuration.measured_s, 1)
 
 
 def decimals_of(configurations: Sequence[Configuration], name: str) -> int:

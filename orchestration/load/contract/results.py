@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 import msgspec
 
+from orchestration.load.contract.behavior import Behavior, merged_behavior
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.load.contract.silences import Silence, longest
 from orchestration.load.contract.tasks import Tasks, merged_tasks
@@ -119,6 +120,7 @@ class TrialResult:
     # The parts of `open_at_start` and `open_at_end` of each operation, as far as they have ended.
     backlogs: dict[str, tuple[int, int]] = field(default_factory=dict)
     tasks: Tasks | None = None  # only for plain Locust users at a fixed rate
+    behavior: Behavior | None = None  # only for plain Locust users
 
     @property
     def completed(self) -> int:
@@ -191,6 +193,7 @@ class TrialResult:
                 for name in sorted({name for part in parts for name in part.backlogs})
             },
             tasks=merged_tasks([part.tasks for part in parts if part.tasks]),
+            behavior=merged_behavior([part.behavior for part in parts if part.behavior]),
             pause_ms=_mean_pause_ms(parts),
             has_arrival_times=bool(parts) and all(part.has_arrival_times for part in parts),
             sent_arrivals=tuple(sorted(span for part in parts for span in part.sent_arrivals)),

@@ -234,7 +234,14 @@ def arrival_offsets_ns(plan: LoadPlan, share: Share) -> Iterator[int]:
     Each of 4 processes draws the whole schedule and takes every fourth arrival: together they offer
     exactly what one process would.
     """
-    offsets = _poisson_ns(plan) if plan.arrivals == "poisson" else _constant_ns(plan.rate_per_s)
+    if plan.arrivals == "constant":
+        offsets = _constant_ns(plan.rate_per_s)
+    elif plan.end_ns is None:
+        offsets = _poisson_ns(plan)
+    else:
+        offsets = itertools.chain(
+            _scattered_ns(plan, 0, plan.warmup_ns), _scattered_ns(plan, plan.warmup_ns, plan.end_ns)
+        )
     if plan.total_requests:
         offsets = itertools.islice(offsets, plan.total_requests)
     end_ns = plan.end_ns
@@ -270,6 +277,16 @@ def sent_arrivals(
 def _constant_ns(rate_per_s: float) -> Iterator[int]:
     # Computed from the index, so that rounding errors do not accumulate.
     return (round(index * NS_PER_S / rate_per_s) for index in itertools.count())
+
+
+def _scattered_ns(plan: LoadPlan, start_ns: int, end_ns: int) -> Iterator[int]:
+    """Poisson arrivals, given their number. By chance, a short trial could have a fifth fewer."""
+    uniform = plan.random("arrivals", start_ns).random
+    left_ns = float(end_ns - start_ns)
+    arrivals = math.ceil(round(plan.rate_per_s * left_ns / NS_PER_S, 6))
+    for remaining in range(arrivals, 0, -1):
+        left_ns *= uniform() ** (1 / remaining)  # the largest of so many uniform values
+        yield end_ns - max(round(left_ns), 1)
 
 
 def _poisson_ns(plan: LoadPlan) -> Iterator[int]:

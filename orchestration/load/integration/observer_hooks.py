@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import gc
 import os
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -15,11 +16,13 @@ from locust.clients import HttpSession
 from locust.contrib.fasthttp import FastHttpSession
 from locust.exception import InterruptTaskSet, RescheduleTask
 
+from orchestration.load.contract.behavior import commonest_error
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.locustfile import EXIT_CODE_FILE, URL_VARIABLE
 from orchestration.load.contract.request_log import ORIGIN_VARIABLE, TASK_EXCEPTIONS
 from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordinator
+from orchestration.load.integration.new_users import NewUsers
 from orchestration.load.integration.options import plan_from
 from orchestration.load.integration.request_logger import RequestLogger
 from orchestration.load.integration.source_lines import describe, location
@@ -32,7 +35,6 @@ from orchestration.load.measuring.observer import (
     track_requests,
 )
 from orchestration.load.measuring.task_observer import TaskObserver
-from orchestration.load.measuring.task_schedule import TaskSchedule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -60,7 +62,7 @@ class ObserverHooks:
         self._coordinator: Coordinator
         self._observer: Observer | None = None
         self._logger: RequestLogger | None = None
-        self._scheduled: ScheduledUsers | None = None
+        self._users: NewUsers | None = None
         self._is_running = self._has_succeeded = False
         self._last_failure = self._problem = ""
         self._leader_url = os.environ.get(URL_VARIABLE, "")
@@ -106,22 +108,24 @@ class ObserverHooks:
             except (ValueError, OSError) as error:
                 self._abort(str(error))
                 return
-        if (share := self._coordinator.share) and self._plan.schedules_tasks:
-            self._scheduled = ScheduledUsers(TaskSchedule(self._plan, share))
-            self._scheduled.install()
+        if (share := self._coordinator.share) and self._plan.has_end and self._logger is None:
+            settings = self._environment.parsed_options.quorumeter_settings
+            kind = ScheduledUsers if self._plan.schedules_tasks else NewUsers
+            self._users = kind(self._plan, share, int(settings.get("head_start", 0)))
+            self._users.install()
 
     @property
     def _plan(self) -> LoadPlan:
         return plan_from(self._environment.parsed_options.quorumeter_settings)
 
     def _on_spawned(self, **_: object) -> None:
-        if self._scheduled is None:
+        if self._users is None or not self._users.must_prepare:
             self._observe()
         else:  # a user's login may wait for the file's own listener of this event
-            gevent.spawn(self._observe_after_logins, self._scheduled)
+            gevent.spawn(self._observe_when_ready, self._users)
 
-    def _observe_after_logins(self, scheduled: ScheduledUsers) -> None:
-        if problem := scheduled.await_logins(self._environment.runner.user_greenlets):
+    def _observe_when_ready(self, users: NewUsers) -> None:
+        if problem := users.prepare(self._environment.runner.user_greenlets):
             self._abort(problem)
         else:
             self._observe()
@@ -148,10 +152,12 @@ class ObserverHooks:
             return weighted + sum(not user.dead for user in fixed) if plan.has_end else 1
 
         arguments = (plan, share, users, self._on_second, self._on_done, count_needed)
-        if self._scheduled is None:
-            self._observer = Observer(*arguments)
+        if self._users is not None:
+            self._users.begin_warmup()
+        if isinstance(self._users, ScheduledUsers):
+            self._observer = TaskObserver(self._users.schedule, *arguments)
         else:
-            self._observer = TaskObserver(self._scheduled.schedule, *arguments)
+            self._observer = Observer(*arguments)
 
     def _on_request(
         self,
@@ -172,6 +178,8 @@ class ObserverHooks:
             return
         else:
             self._has_succeeded = True
+        if self._users is not None:
+            self._users.note_request(label, error)
         self._record(label, response_time or 0.0, error, response, context)
 
     def _record(
@@ -193,7 +201,10 @@ class ObserverHooks:
         self._last_failure = describe(exception, self._path)
         if isinstance(user_instance, User):  # and not a TaskSet: Locust ends this user
             problem = f"A user failed in on_start, so the load is incomplete. {self._last_failure}"
-            if self._scheduled is not None and self._scheduled.schedule.users:
+            if self._users is not None and self._users.start_errors:
+                name, error = commonest_error(self._users.start_errors)
+                problem += f", after {name} had failed with {error}"
+            if isinstance(self._users, ScheduledUsers) and self._users.schedule.users:
                 problem += ". If the file has too few accounts for the users, pass --users."
             self._abort(problem)
         else:
@@ -244,7 +255,7 @@ class ObserverHooks:
         if observer is not None:
             self._coordinator.send_result(
                 observer.share,
-                observer.close(),
+                replace(observer.close(), behavior=self._users.behavior() if self._users else None),
                 has_succeeded=self._has_succeeded,
                 last_failure=self._last_failure,
             )

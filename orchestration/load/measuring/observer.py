@@ -13,7 +13,7 @@ import time
 from dataclasses import replace
 from functools import cache, lru_cache, wraps
 from statistics import median_low
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import gevent
 from locust.exception import CatchResponseError
@@ -25,13 +25,15 @@ from orchestration.load.measuring.recorder import MAX_COUNTED_NAMES, Recorder
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Collection, Mapping
 
     from gevent import Greenlet
 
     from orchestration.load.contract.plan import LoadPlan, Share
     from orchestration.load.contract.results import TrialResult
     from orchestration.load.measuring.run import OnSecond
+
+T = TypeVar("T")
 
 # How often the observer wakes up. How late it does so is the lag of the event loop.
 PROBE_NS = 10 * NS_PER_MS
@@ -218,6 +220,15 @@ class Observer:
 
     def _end_second(self) -> None:
         self._on_second(*self._recorder.take_second(now_ns(), self._in_flight()))
+
+
+def of_calling_user(by_user: Mapping[Greenlet, T]) -> T | None:
+    """The entry of the user that the caller is, or that has started the caller's greenlet."""
+    greenlet = gevent.getcurrent()
+    entry = by_user.get(greenlet)
+    if entry is None and (parent := getattr(greenlet, "spawning_greenlet", None)):
+        return by_user.get(parent())
+    return entry
 
 
 def is_sleeping(user: Any) -> bool:

@@ -41,6 +41,10 @@ MAX_COUNTED_NAMES = 2_000
 MAX_NAME_LENGTH = 200
 
 
+def storable_name(name: str) -> str:
+    return name[:MAX_NAME_LENGTH].encode(errors="replace").decode()
+
+
 class Ended:
     """The latencies of one operation's requests that ended within one second."""
 
@@ -173,7 +177,7 @@ class Recorder:
                 measured.uncorrected.add(service_ns)
 
     def _counted_name(self, name: str) -> str:
-        name = name[:MAX_NAME_LENGTH].encode(errors="replace").decode()
+        name = storable_name(name)
         if len(self._names) < MAX_COUNTED_NAMES:
             self._names.add(name)
         return name if name in self._names else OTHER_REQUESTS

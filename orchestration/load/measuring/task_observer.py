@@ -5,11 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-import gevent
-
+from orchestration.load.contract.behavior import OVERLOAD_ERRORS
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.contract.tasks import LONGEST_DRAIN_S
-from orchestration.load.measuring.observer import Observer, is_sleeping
+from orchestration.load.measuring.observer import Observer, is_sleeping, of_calling_user
 from orchestration.load.sending.client import (
     NS_PER_MS,
     NS_PER_S,
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
     from orchestration.load.contract.results import TrialResult
     from orchestration.load.measuring.task_schedule import PooledUser, TaskSchedule
 
-OVERLOAD_ERRORS: Final = frozenset({"http_429", "http_502", "http_503", "http_504"})
 # A pool's timeout often shows as status 500, like a bug. But a bug fails at once.
 SLOW_FAILURE_NS: Final = NS_PER_S
 # A task that is still running after this many requests is not merely waiting for the application.
@@ -71,11 +69,7 @@ class TaskObserver(Observer):
         return replace(result, tasks=self._schedule.counts(self._overload_errors))
 
     def _running_user(self) -> PooledUser | None:
-        """The user in whose task the caller runs, perhaps in a greenlet that the task started."""
-        greenlet = gevent.getcurrent()
-        user = self._schedule.users.get(greenlet)
-        if user is None and (parent := getattr(greenlet, "spawning_greenlet", None)):
-            user = self._schedule.users.get(parent())
+        user = of_calling_user(self._schedule.users)
         return user if user is not None and user.task is not None else None
 
     def _is_over(self) -> bool:

@@ -76,9 +76,19 @@ def test_constant_arrivals_do_not_drift(rate_per_s):
     assert offset_ns == pytest.approx(index * NS_PER_S / rate_per_s, abs=1)
 
 
-def test_poisson_gaps_have_the_rate_and_an_exponentials_spread():
+@given(st.integers(1, 200), st.integers(0, 2**32), st.floats(0, 3))
+def test_a_trial_with_random_arrivals_sends_exactly_its_rate(rate_per_s, seed, warmup_s):
+    plan = LoadPlan(
+        rate_per_s=rate_per_s, arrivals="poisson", warmup_s=warmup_s, duration_s=2, seed=seed
+    )
+    offsets_ns = arrival_offsets_ns(plan, Share())
+    assert sum(offset_ns >= plan.warmup_ns for offset_ns in offsets_ns) == 2 * rate_per_s
+
+
+@pytest.mark.parametrize("duration_s", [0, 40])
+def test_poisson_gaps_have_the_rate_and_an_exponentials_spread(duration_s):
     """Over 40,000 arrivals the gaps' mean and standard deviation are both 1 / rate."""
-    plan = LoadPlan(rate_per_s=1000, arrivals="poisson", seed=7)
+    plan = LoadPlan(rate_per_s=1000, arrivals="poisson", seed=7, duration_s=duration_s)
     offsets_ns = list(itertools.islice(arrival_offsets_ns(plan, Share()), 40_001))
     gaps_s = [(late - early) / NS_PER_S for early, late in itertools.pairwise(offsets_ns)]
     mean_s = sum(gaps_s) / len(gaps_s)

@@ -18,13 +18,14 @@ from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.goal import make_goal
 from orchestration.config.scenario import PlannedTrial
-from orchestration.engines.interface.status import Positions
 from orchestration.errors import UsageError
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.tasks import Tasks
+from orchestration.report.incidents import application_warnings
 from orchestration.runner import measurement as measurement_module
+from orchestration.runner import readiness
 from orchestration.runner.custom import with_digests
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
@@ -220,24 +221,61 @@ def test_a_miss_with_cpu_time_to_spare_bounds_a_limit_that_the_machine_hides(
     assert observation.most == pytest.approx(20)
 
 
-def test_the_next_trial_waits_until_a_failing_application_stops_writing(
-    tmp_path, scenario, monkeypatch
-):
-    """The first two positions are read around the trial itself."""
-    positions = iter([0, 5, 6, 7, 8, 8, 99])
-    monkeypatch.setattr(measurement_module, "QUIET_S", 0)
-    monkeypatch.setattr(
-        measurement_module, "positions_of", lambda _: Positions(next(positions), ())
-    )
+def hanging(result):
+    return replace(result, operations={}, fastest_ms={}, unfinished=result.offered)
+
+
+def refusing(result):
+    writes = replace(operation_of([]), errors={"http_503": 5})
+    return replace(result, operations=result.operations | {"write": writes})
+
+
+def crawling(result):
+    operations = {name: operation_of([2.0] * part.ok) for name, part in result.operations.items()}
+    return replace(result, operations=operations, fastest_ms=dict.fromkeys(operations, 2_000.0))
+
+
+def search_with_outages(folder, scenario, symptom, loads):
+    """A rate above the row's 10 writes/s spoils that many further loads."""
+    spoiled = 0
 
     def run_trial(trial, *_):
-        result = hot_row(0.1, trial)
-        failing = replace(result.operations["read"], errors={"ReadTimeout": 50})
-        return replace(result, operations=result.operations | {"read": failing})
+        nonlocal spoiled
+        result = hot_row(1.0, trial)
+        if spoiled:
+            spoiled -= 1
+            return symptom(result)
+        if trial.rate_per_s > 15:
+            spoiled = loads
+        return result
 
-    trial = PlannedTrial(0, 1, 1, "memory")
-    measured(tmp_path / "out", scenario, run_trial, lambda measurement: measurement.run(trial))
-    assert [*positions] == [99]
+    goal = make_goal(scenario, "mean<500ms", precision=0.1, confirm=1, start_per_s=4.0)
+    details = {"saturation": msgspec.to_builtins(goal)}
+    return read_run(measured(folder, scenario, run_trial, partial(search, goal), **details))
+
+
+@pytest.mark.parametrize("symptom", [hanging, refusing, crawling])
+def test_an_outage_after_an_overload_does_not_change_the_search(
+    tmp_path, scenario, monkeypatch, symptom
+):
+    monkeypatch.setattr(readiness, "CHECK_PAUSE_S", 0)
+    healthy = search_with_outages(tmp_path / "healthy", scenario, symptom, 0)
+    fragile = search_with_outages(tmp_path / "fragile", scenario, symptom, 3)
+    assert [(row.rate, row.response_ms) for row in fragile.rows] == [
+        (row.rate, row.response_ms) for row in healthy.rows
+    ]
+    assert fragile.manifest.recoveries[0].failed_checks == 3
+
+
+def test_a_search_stops_with_its_results_if_the_application_stays_down(
+    tmp_path, scenario, monkeypatch
+):
+    monkeypatch.setattr(readiness, "LONGEST_RECOVERY_S", -1)
+    run = search_with_outages(tmp_path / "out", scenario, refusing, 99)
+    assert ([row.rate for row in run.rows], run.manifest.status) == ([4, 8, 16], "failed")
+    assert [each.cause for each in application_warnings(run)] == [
+        "After an overload, the application did not recover."
+    ]
 
 
 def test_an_application_is_searched_from_a_low_rate_and_the_largest_k(scenario):
