@@ -73,13 +73,13 @@ def wait_doubts(run: Run, name: str) -> list[Caution]:
 
 def application_warnings(run: Run) -> Iterator[Caution]:
     """Yield what only a plain locustfile can have."""
-    yield from _failed_starts(run)
     yield from _unsettled_mix(run)
     yield from _mix_of_classes(run)
     yield from _slow_recoveries(run)
 
 
-def _failed_starts(run: Run) -> Iterator[Caution]:
+def failed_starts(run: Run) -> Iterator[Caution]:
+    """A sweep's own report has these among the causes of its marks."""
     failed = [(row.cause, row) for row in run.rows if row.cause.code == Code.START_FAILED]
     for reason, rows in merge_reasons(failed):
         trials = f"{len(rows)} of {count(len(run.rows), 'trial')}"

@@ -66,7 +66,7 @@ from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.ranking import slowest_request
 from orchestration.findings.wording import piloted_options, request_noun, server_warnings, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
-from orchestration.report.incidents import application_warnings, incidents
+from orchestration.report.incidents import application_warnings, failed_starts, incidents
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Manifest, Run, RunHeader
@@ -230,13 +230,11 @@ class _Advisor:
         if sweep:
             found[sweep.manifest.run] = [
                 *incidents(sweep, [*self._latencies.values()]),
+                *failed_starts(sweep),
                 *application_warnings(sweep),
             ]
         if search:
-            found[search.run.manifest.run] = [
-                *at_final_rates(search, summarise(search)),
-                *application_warnings(search.run),
-            ]
+            found[search.run.manifest.run] = [*at_final_rates(search, summarise(search))]
         return [f"{literal(run)}: {each.cause}" for run, all_ in found.items() for each in all_]
 
     def _describe_existing_cluster(self) -> None:

@@ -31,7 +31,7 @@ from orchestration.report.document import (
     Table,
     words,
 )
-from orchestration.report.incidents import application_warnings, incidents
+from orchestration.report.incidents import application_warnings, failed_starts, incidents
 from orchestration.report.markup import literal
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
@@ -74,7 +74,6 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
         warnings=suggestion.after(
             [
                 *map(Caution, wording.server_warnings(search.run)),
-                *application_warnings(search.run),
                 *at_final_rates(search, summary),
                 *_warnings(summary),
             ]
@@ -112,6 +111,8 @@ def at_final_rates(search: SearchRun, summary: SaturationSummary) -> Iterator[Ca
             subject = "The cluster" if is_hidden else f"k={result.k}"
             cause = f"{subject} passed most trials at {rate}/s, but {breach}."
             yield Caution(cause, "Plan with a lower rate.", UNRELIABLE)
+    yield from failed_starts(search.run)
+    yield from application_warnings(search.run)
     highest = {result.k: result.rate or 0.0 for result in summary.results}
     rows = [row for row in search.run.rows if (row.rate or 0.0) <= highest.get(row.k, 0.0)]
     yield from incidents(search.run, configurations_of(rows, search.run.manifest.ack))

@@ -161,7 +161,7 @@ def _notes(
         (note.reason, configuration.key)
         for configuration in configurations
         for note in configuration.remarks
-        if note.reason.code not in METHOD_NOTES | REPLICA_NOTES | {Code.START_FAILED}
+        if note.reason.code not in METHOD_NOTES | REPLICA_NOTES
         and not (note.missing and configuration.shown_ms)
     ):
         why = literal(reason.describe(run.manifest.engine).removesuffix("."))
