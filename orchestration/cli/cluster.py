@@ -454,6 +454,12 @@ def web(
     from orchestration.config.custom_workload import CustomRequest
 
     narrowed = one_cluster(warned(*cluster.without_unused()))
+    in_file = cluster_options.scenario_request()
+    cluster_options.warn_of_ignored(
+        in_file.all_limits,
+        k=cluster.quorums if quorum is None else None,
+        users=None if users else in_file.users,
+    )
     typed = click.get_current_context().params
     warn_of_unused_locustfile(workload["locustfile"])
     return serve(

@@ -4,7 +4,7 @@ A command that runs or models a cluster lists `cluster_group` among its groups, 
 with `with_cluster`. It then receives a `ClusterRequest`, whose `to_spec` returns the `ClusterSpec`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import wraps
 from typing import Any, TypeVar
@@ -15,7 +15,7 @@ from orchestration.analysis.links import Link, leaders_zone
 from orchestration.cli.command import Option, old_words, warn
 from orchestration.cli.options import FILE, FOLLOWER_URL, FOLLOWERS, TARGET, Choice, Parsed
 from orchestration.compat.renamed import ENGINE_ALIASES
-from orchestration.config import limits
+from orchestration.config import limits, rehearsal
 from orchestration.config.cluster import (
     ACKS,
     DEFAULT_FOLLOWERS,
@@ -24,6 +24,7 @@ from orchestration.config.cluster import (
     parse_acks,
     parse_engine,
 )
+from orchestration.config.custom_workload import CustomRequest
 from orchestration.config.links import (
     describe_layout,
     layout_warnings,
@@ -32,6 +33,7 @@ from orchestration.config.links import (
     with_leader_zone,
 )
 from orchestration.config.request import SweepRequest
+from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.text import series
@@ -58,7 +60,7 @@ def cluster_group(
             type=Parsed("NAME", parse_engine, choices=[*ENGINES, *ENGINE_ALIASES]),
             help="Database, such as kv (built in) or postgres. The choices are kv, "
             f"{series(others)}. `quorumeter engines` shows which are installed, including those of "
-            "other packages. Default: kv.",
+            "other packages. Default: kv, or postgres if Quorumeter starts your application.",
         ),
         quorum_option,
         *layout(followers=f"{DEFAULT_FOLLOWERS} (see --size for {SIZED_ENGINES})", delay=delay),
@@ -126,6 +128,9 @@ def with_cluster(function: Callable[..., int]) -> Callable[..., int]:
                 warn("This command uses no existing cluster, so the scenario's attach is ignored.")
                 base = replace(base, attach_url=None, engine=base.selected_engine.name)
             cluster = cluster.over(base)
+            if in_file.custom.app is not None:
+                quorums = (*rehearsal.named_quorums(base), chosen.get("quorum") or 0)
+                cluster = rehearsal.for_application(cluster, quorums)
             if not leader_zone and in_file.cluster.links and cluster.links:
                 leader_zone = in_file.cluster.links[0].leader_zone or None
         cluster = replace(cluster, links=with_leader_zone(cluster.links, leader_zone))
@@ -142,6 +147,24 @@ def scenario_request() -> SweepRequest:
     """Return the settings of --scenario other than the cluster's; all unset without that option."""
     request: SweepRequest = click.get_current_context().meta.get(_SCENARIO, SweepRequest())
     return request
+
+
+def warn_of_ignored(unchecked: Iterable[Threshold], **settings: object) -> None:
+    """Name the scenario's limits and settings that this command does not use; None is unset."""
+    from orchestration.system.terminal import one_line  # noqa: PLC0415
+
+    names = [f"{name}={value}" for name, value in settings.items() if value is not None]
+    names += [f"limit `{limit.text}`" for limit in unchecked]
+    if names:
+        warn(one_line(f"This command does not use the scenario's {series(names)}."))
+
+
+def announce_application(custom: CustomRequest) -> None:
+    """Show a shell command that the user has not typed, also in a dry run."""
+    from orchestration.system.terminal import one_line  # noqa: PLC0415
+
+    if custom.app and custom.app_folder and not click.get_current_context().params["is_quiet"]:
+        click.echo(one_line(f"The scenario starts the application with: {custom.app}"), err=True)
 
 
 def _report_layout(links: tuple[Link, ...] | None, *, is_quiet: bool) -> None:

@@ -12,9 +12,10 @@ import click
 from orchestration.cli import cluster_options, drill_options, options
 from orchestration.cli.command import Option, command, given_options, refuse_beside_resume
 from orchestration.cli.options import Parsed
-from orchestration.cli.rehearse import OF_REHEARSAL, run_rehearsal
+from orchestration.cli.rehearse import OF_REHEARSAL, has_application, run_rehearsal
 from orchestration.config import limits, rehearsal
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
+from orchestration.config.requirements import APPLICATION_QUANTITIES, READER_QUANTITIES
 from orchestration.config.target import engine_at, parse_probe_address
 from orchestration.errors import UsageError
 from orchestration.text import series
@@ -165,7 +166,7 @@ def drill(
         )
         return drill_command.resume(folder, output, cluster.password_file, chosen["url"])
     chosen["requirements"] = sum(chosen["requirements"], ())
-    _check_mode(chosen["url"], chosen["app"])
+    _check_mode(chosen["url"], has_app=has_application(chosen))
     _check(**chosen)
     if chosen["url"] is None:
         return run_rehearsal(cluster, chosen, out, output, label=label, is_dry_run=is_dry_run)
@@ -196,7 +197,7 @@ def drill(
     )
 
 
-def _check_mode(url: str | None, app: str | None) -> None:
+def _check_mode(url: str | None, *, has_app: bool) -> None:
     """Refuse to mix the options of a drill at a URL with those of a rehearsal."""
     given = given_options()
     if url is not None:
@@ -205,7 +206,7 @@ def _check_mode(url: str | None, app: str | None) -> None:
                 f"A drill at a URL starts no cluster or application. Omit {series(misplaced)}, or "
                 "omit the URL to rehearse on a local cluster."
             )
-    elif app is None:
+    elif not has_app:
         raise UsageError(
             "The URL is missing. Pass the address that your application uses, such as "
             "postgresql://USER@HOST/DATABASE. To rehearse on a local cluster instead, pass the "
@@ -242,12 +243,9 @@ def _check(
             "them."
         )
     for requirement in requirements:
-        if requirement.quantity in drill_options.READER_QUANTITIES and not reader_url:
+        if requirement.quantity in READER_QUANTITIES and not reader_url:
             raise UsageError(f"--require {requirement.text!r} can be tested only with --reader.")
-        if (
-            requirement.quantity in drill_options.APPLICATION_QUANTITIES
-            and not others["locustfile"]
-        ):
+        if url and requirement.quantity in APPLICATION_QUANTITIES and not others["locustfile"]:
             raise UsageError(f"--require {requirement.text!r} can be tested only with -f.")
         if url and requirement.quantity in rehearsal.WRITE_QUANTITIES:
             raise UsageError(

@@ -10,17 +10,11 @@ from orchestration.cli.command import Option
 from orchestration.cli.options import Parsed
 from orchestration.config import limits
 from orchestration.config.custom_workload import CustomRequest
-from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.config.request import LOCUST_USERS
+from orchestration.config.requirements import READER_QUANTITIES, REHEARSED, check_upper_bounds
 from orchestration.config.thresholds import Measured, Threshold, parse_requirements
-from orchestration.errors import UsageError
 
-READER_QUANTITIES: Final = ("stale", "visible")
-APPLICATION_QUANTITIES: Final = ("app_downtime", "app_errors")
-_MEASURED: Final = Measured(
-    ("downtime", "lost", "rpo", *APPLICATION_QUANTITIES, *READER_QUANTITIES, *WRITE_QUANTITIES),
-    "downtime<30s and lost=0",
-)
+_MEASURED: Final = Measured((*REHEARSED, *READER_QUANTITIES), "downtime<30s and lost=0")
 
 rate = Option(
     "--rate",
@@ -68,9 +62,7 @@ def require(example: str) -> Option:
 
 def _parse_requirements(text: str, name: str) -> tuple[Threshold, ...]:
     requirements = (*parse_requirements(text, name, _MEASURED),)
-    for requirement in requirements:
-        if requirement.comparison.startswith(">"):
-            raise UsageError(f"{name} {requirement.text!r} must be an upper bound. Use < or <=.")
+    check_upper_bounds(requirements, name)
     return requirements
 
 

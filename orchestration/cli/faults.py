@@ -205,9 +205,11 @@ def chaos(
             is_quiet=is_quiet,
             is_json=is_json,
         )
+    in_file = scenario_request()
+    cluster_options.warn_of_ignored(in_file.all_limits, users=in_file.users)
     for name in ("rate_per_s", "seed"):
         if chosen[name] is None:
-            chosen[name] = getattr(scenario_request(), name)
+            chosen[name] = getattr(in_file, name)
     cluster = one_cluster(_with_promoter(cluster, chosen.pop("promoter")))
     if cluster.attach_url is not None:
         cluster = warned(*cluster.without_unused())

@@ -7,13 +7,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from orchestration.cli import cluster_options, drill_options, options
-from orchestration.cli.command import Option, command
+from orchestration.cli.command import Option, command, warn
 from orchestration.cli.options import Parsed
-from orchestration.config import limits, rehearsal
+from orchestration.config import limits, rehearsal, requirements
 from orchestration.config.cluster import parse_engine
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
 from orchestration.errors import UsageError
-from orchestration.text import series
+from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -65,6 +65,7 @@ OF_REHEARSAL: Final = (
         'quorumeter rehearse --app "npm start" -f users.py -H http://127.0.0.1:3000': (
             "Rehearse your application through five faults, on a local PostgreSQL."
         ),
+        "quorumeter rehearse --scenario shop.toml": "Take the application from a scenario file.",
     },
     usual=(
         "--app",
@@ -136,13 +137,59 @@ def rehearse(
     from orchestration.runner.output import OutputOptions
 
     chosen["requirements"] = sum(chosen["requirements"], ())
-    if chosen["app"] is None:
-        raise UsageError("--app is missing. Pass the command that starts your application.")
+    if not has_application(chosen):
+        raise UsageError(
+            "--app is missing. Pass the command that starts your application, or a --scenario "
+            "with app in [load]."
+        )
     for requirement in chosen["requirements"]:
-        if requirement.quantity in drill_options.READER_QUANTITIES:
+        if requirement.quantity in requirements.READER_QUANTITIES:
             raise UsageError(f"--require {requirement.text!r} applies only to `quorumeter drill`.")
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
     return run_rehearsal(cluster, chosen, out, output, label=label, is_dry_run=is_dry_run)
+
+
+def has_application(chosen: dict[str, Any]) -> bool:
+    return bool(chosen["app"] or cluster_options.scenario_request().custom.app)
+
+
+def _with_scenario(
+    cluster: ClusterRequest, chosen: dict[str, Any]
+) -> tuple[CustomRequest, dict[str, Any]]:
+    """Return the workload and the other options, completed by the scenario."""
+    custom = replace(drill_options.take_workload(chosen), app=chosen["app"])
+    in_file = cluster_options.scenario_request()
+    k, users = chosen["quorum"], chosen["users"]
+    if not in_file.is_read_whole:
+        cluster_options.warn_of_ignored(
+            in_file.all_limits,
+            k=cluster.quorums if k is None and cluster.quorums != "1" else None,
+            users=None if users else in_file.users,
+        )
+        return custom, chosen
+    other_quorums: list[int] = []
+    if k is None and (quorums := rehearsal.named_quorums(cluster)):
+        # In a list, k=0 is only the baseline of the cost.
+        k, *other_quorums = sorted(set(quorums) - {0}) or [0]
+    required = requirements.not_overridden(in_file.all_limits, chosen["requirements"])
+    cluster_options.warn_of_ignored(
+        (limit for limit in required if not requirements.is_rehearsed(limit)),
+        k=limits.format_quorums(other_quorums) or None,
+    )
+    users = users or in_file.users or LOCUST_USERS
+    if in_file.rate_per_s:
+        warn(
+            f"A rehearsal has no fixed rate, so it runs {count(users, 'user')} instead of the "
+            f"scenario's {exact(in_file.rate_per_s)} tasks/s."
+        )
+    custom = custom.over(in_file.custom)
+    cluster_options.announce_application(custom)
+    return custom, chosen | {
+        "app": custom.app,
+        "quorum": k,
+        "users": users,
+        "requirements": (*filter(requirements.is_rehearsed, required), *chosen["requirements"]),
+    }
 
 
 def run_rehearsal(
@@ -156,7 +203,7 @@ def run_rehearsal(
 ) -> int:
     from orchestration.commands.rehearsal import command as rehearsal_command
 
-    plan, spec = _plan(cluster, drill_options.take_workload(chosen), chosen)
+    plan, spec = _plan(cluster, *_with_scenario(cluster, chosen))
     return rehearsal_command.rehearse(
         plan, spec, out or DEFAULT_OUT, output, label=label, is_dry_run=is_dry_run
     )
@@ -185,6 +232,7 @@ def _plan(
     faults = rehearsal.choose_faults(spec, chosen["faults"])
     workload = read_workload(custom.locustfile, custom, replace(cluster, engine=spec.engine), users)
     listening_address(workload.host)
+    workload = replace(workload, app_folder=str(custom.app_folder or ""))
     plan = RehearsalPlan(
         app=chosen["app"],
         workload=with_digests(workload, custom.init_file),

@@ -190,6 +190,11 @@ def calibrate(
     groups={
         "Your deployment": (
             Option(
+                "--scenario",
+                metavar="FILE",
+                help="Read the rate and the requirements from a TOML file. Options override it.",
+            ),
+            Option(
                 "--require",
                 metavar="TEXT",
                 multiple=True,
@@ -239,6 +244,7 @@ def advise(
     require: tuple[str, ...],
     out: Path | None,
     *,
+    scenario: str | None,
     is_quiet: bool,
     is_json: bool,
 ) -> int:
@@ -254,14 +260,16 @@ def advise(
     from orchestration.commands.advise import command as advise_command
     from orchestration.commands.advise.requirements import parse
     from orchestration.commands.advise.summary import Conditions
+    from orchestration.config.scenario_file import read_scenario
 
+    in_file = SweepRequest() if scenario is None else read_scenario(scenario)
     conditions = Conditions(
         failures_per_year=failures_per_year,
-        writes_per_s=writes_per_s,
+        writes_per_s=writes_per_s or in_file.rate_per_s,
         requirements=tuple(limit for text in require if text for limit in parse(text, "--require")),
     )
     root = (out or DEFAULT_OUT).resolve()
-    return advise_command.run(runs, root, conditions, is_quiet=is_quiet, is_json=is_json)
+    return advise_command.run(runs, root, conditions, in_file, is_quiet=is_quiet, is_json=is_json)
 
 
 @command(

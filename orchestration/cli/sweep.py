@@ -11,7 +11,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from orchestration.cli import cluster_options, options
-from orchestration.cli.cluster_options import cluster_group, scenario_request, warned
+from orchestration.cli.cluster_options import (
+    cluster_group,
+    scenario_request,
+    warn_of_ignored,
+    warned,
+)
 from orchestration.cli.command import (
     Option,
     command,
@@ -21,9 +26,10 @@ from orchestration.cli.command import (
     warn_of_unused_locustfile,
 )
 from orchestration.cli.options import Choice, Parsed
-from orchestration.config import limits
+from orchestration.config import limits, rehearsal, requirements
 from orchestration.config.request import SweepRequest, ignored_variables, with_environment
 from orchestration.config.scenario import WORKLOADS
+from orchestration.config.thresholds import parse_thresholds
 from orchestration.config.workers import Address, parse_address
 from orchestration.errors import UsageError
 
@@ -204,10 +210,46 @@ def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:
             raise UsageError("--durable is short for --ack memory,fsync. Pass only one of them.")
         cluster = replace(cluster, acks=("memory", "fsync"))
     chosen["is_pinned"] = chosen["is_pinned"] or None
-    request = SweepRequest.from_options({"cluster": cluster, **chosen}).over(scenario_request())
+    request = SweepRequest.from_options({"cluster": cluster, **chosen})
+    in_file = scenario_request()
+    required = requirements.not_overridden(
+        in_file.requirements or (), parse_thresholds(request.thresholds, "--threshold")
+    )
+    warn_of_ignored(limit for limit in required if not requirements.is_swept(limit))
+    swept = tuple(limit.text for limit in required if requirements.is_swept(limit))
+    request = _combined(request, replace(in_file, thresholds=in_file.thresholds + swept))
     warn_of_old_words(old_words())
     request, warnings = with_environment(request, os.environ).without_unused()
     return warned(request, warnings + ignored_variables(request, os.environ))
+
+
+def _combined(given: SweepRequest, in_file: SweepRequest) -> SweepRequest:
+    request = given.over(in_file)
+    cluster_options.announce_application(request.custom)
+    # With an engine, --app keeps the defaults that it was released with.
+    if request.custom.app is not None and request.cluster.engine is None:
+        return replace(request, cluster=rehearsal.for_application(request.cluster))
+    return request
+
+
+def _for_search(given: SweepRequest, objective: str | None) -> tuple[SweepRequest, str | None]:
+    """Return the settings that a search takes from the scenario, and its SLO."""
+    from orchestration.config.goal import is_objective
+
+    in_file = scenario_request()
+    rate_per_s = None
+    if in_file.is_read_whole:
+        rate_per_s = in_file.rate_per_s
+        if objective is None:
+            objective = next((each.text for each in in_file.all_limits if is_objective(each)), None)
+    # The users of a closed loop are a load, and as a pool they would cap the search.
+    users = in_file.users if rate_per_s and not given.rate_per_s else None
+    warn_of_ignored(
+        (limit for limit in in_file.all_limits if limit.text != objective),
+        users=None if users or given.users else in_file.users,
+    )
+    in_file = replace(in_file, rate_per_s=rate_per_s, users=users)
+    return replace(in_file, total_requests=None, thresholds=(), is_quick=False), objective
 
 
 PRECISION_PERCENT = limits.real(1.0, 50.0, "%")
@@ -336,22 +378,14 @@ def saturate(
             **chosen,
         }
     )
-    # The search chooses its own rates, and has its own SLO.
-    in_file = replace(
-        scenario_request(),
-        rate_per_s=None,
-        users=None,
-        total_requests=None,
-        thresholds=(),
-        is_quick=False,
-    )
+    in_file, objective = _for_search(shared, objective)
     if in_file.workload == "seed" and shared.workload is None:
         raise UsageError(
             "saturate cannot use the scenario's seed workload, which has a fixed number of "
             "clients. Choose another one with --workload."
         )
     request = saturate_command.SaturateRequest(
-        sweep=warned(*shared.over(in_file).without_unused()),
+        sweep=warned(*_combined(shared, in_file).without_unused()),
         objective=objective,
         precision=precision,
         confirm=confirm,

@@ -132,6 +132,7 @@ class CustomRequest:
     locustfile: Path | None = None
     host: str | None = None
     app: str | None = None
+    app_folder: Path | None = None  # that of the scenario file, if the command comes from one
     locust_options: tuple[str, ...] | None = None
     pgbench: tuple[str, ...] = ()
     pgbench_options: tuple[str, ...] | None = None
@@ -156,7 +157,9 @@ class CustomRequest:
         if self.locustfile is not None:
             base = replace(base, pgbench=(), pgbench_options=None, scale=None)
         if self.pgbench:
-            base = replace(base, locustfile=None, host=None, locust_options=None)
+            base = replace(base, locustfile=None, host=None, locust_options=None, app=None)
+        if self.app is not None:
+            base = replace(base, app_folder=None)
         overrides = {
             field.name: value
             for field in fields(self)

@@ -186,6 +186,15 @@ def requests_needed(needed: float, share: float, arrivals: Arrivals = "constant"
     return root**2 / share
 
 
+def is_objective(threshold: Threshold) -> bool:
+    """Whether a search can use this limit as its SLO."""
+    try:
+        _check(threshold, threshold.text)
+    except UsageError:
+        return False
+    return True
+
+
 def _check(threshold: Threshold, text: str) -> Threshold:
     if not threshold.is_response_time or not threshold.is_upper_bound:
         raise UsageError(

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final, Literal
 
+from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.registry import find
@@ -41,6 +42,35 @@ def parse_faults(text: str, name: str) -> tuple[Fault, ...]:
     return tuple(dict.fromkeys(known[name] for name in names))
 
 
+def named_quorums(request: ClusterRequest) -> tuple[int, ...]:
+    """Return the values of k that are known before the number of followers is."""
+    if request.quorums is None or "all" in request.quorums:
+        return ()
+    return limits.parse_quorums(request.quorums, request.quorums_name, limits.FOLLOWERS.high)
+
+
+def _followers_needed(k: int) -> int:
+    """After a promotion, k followers must remain, and at least one as the read-only server."""
+    return max(k, 1) + 1
+
+
+def for_application(request: ClusterRequest, other_quorums: Collection[int] = ()) -> ClusterRequest:
+    """Fill in the cluster of a rehearsal, so that all runs of an application describe one cluster.
+
+    Args:
+        other_quorums: values of k besides the request's, for which it must have enough followers.
+    """
+    if request.attach_url is not None:
+        return request
+    request = replace(request, engine=request.engine or ENGINES[0])
+    if not request.selected_engine.has_sql:
+        return request
+    if request.followers is None and len(request.links or ()) <= 1:
+        largest = max((*named_quorums(request), *other_quorums), default=1)
+        request = replace(request, followers=_followers_needed(largest))
+    return replace(request, quorums="0,1") if request.quorums is None else request
+
+
 def choose_cluster(request: ClusterRequest, k: int, faults: Collection[Fault]) -> ClusterSpec:
     """Return a cluster that can still commit after each of the faults."""
     request = replace(request, engine=request.engine or ENGINES[0], quorums=str(k))
@@ -50,11 +80,8 @@ def choose_cluster(request: ClusterRequest, k: int, faults: Collection[Fault]) -
             f"A rehearsal does not support {engine.display_name}. Choose {series(ENGINES, 'or')} "
             "with --engine, or pass the URL of your own cluster instead of --app."
         )
-    # After a promotion, k followers must remain, and at least one as the read-only server.
-    needed = max(k, 1) + 1
-    if request.followers is None and len(request.links or ()) <= 1:
-        request = replace(request, followers=needed)
-    spec = request.to_spec()
+    needed = _followers_needed(k)
+    spec = for_application(request).to_spec()
     request.select_quorums(spec)
     if not spec.followers or (spec.followers < needed and set(faults) & set(FAILOVERS)):
         raise UsageError(

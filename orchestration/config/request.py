@@ -21,6 +21,7 @@ from orchestration.config.custom_workload import (
     is_built_in_script,
 )
 from orchestration.config.scenario import Scenario, Workload
+from orchestration.config.thresholds import Threshold, parse_thresholds
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.address import hosts_of
@@ -57,7 +58,8 @@ _TRUE, _FALSE = frozenset({"1", "true", "yes", "on"}), frozenset({"0", "false", 
 class SweepRequest:
     """The options of ``sweep``; None for those that were omitted.
 
-    ``load`` has the fields of `LoadSettings` that were given.
+    ``load`` has the fields of `LoadSettings` that were given. ``requirements`` are those of a
+    scenario file, from which each command takes the ones that it checks.
     """
 
     cluster: ClusterRequest = ClusterRequest()  # noqa: RUF009 - it is frozen
@@ -78,6 +80,7 @@ class SweepRequest:
     is_pinned: bool | None = None
     is_quick: bool = False
     thresholds: tuple[str, ...] = ()
+    requirements: tuple[Threshold, ...] | None = None
     out: Path | None = None
     label: str = ""
     seed: int | None = None
@@ -96,6 +99,15 @@ class SweepRequest:
         }
         fields = parts | others  # a finished part, such as "cluster", replaces the one built here
         return cls(**fields)
+
+    @property
+    def is_read_whole(self) -> bool:
+        """Whether a scenario has a key that 0.7.0 refuses, so nobody relies on what it ignored."""
+        return self.custom.app is not None or self.requirements is not None
+
+    @property
+    def all_limits(self) -> tuple[Threshold, ...]:
+        return (*(self.requirements or ()), *parse_thresholds(self.thresholds, "thresholds"))
 
     def with_cluster(self, **changes: Any) -> Self:
         return replace(self, cluster=replace(self.cluster, **changes))
@@ -147,7 +159,7 @@ class SweepRequest:
         if self.custom.option:
             base = replace(base, workload=None)
         if self.cluster.attach_url is not None:
-            base = replace(base, custom=replace(base.custom, init_file=None))
+            base = replace(base, custom=replace(base.custom, init_file=None, app=None))
         is_closed = self.rate_per_s is None and self.users is not None
         ignored = _ignored(self.workload or "mixed", is_closed=is_closed)
         base = replace(base, load=_without(base.load, ignored))

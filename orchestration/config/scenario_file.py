@@ -15,7 +15,8 @@ from typing import Any, NoReturn
 
 from orchestration.analysis.links import Link
 from orchestration.compat import renamed
-from orchestration.config import limits
+from orchestration.config import limits, requirements
+from orchestration.config.application import command_has_password, parse_command
 from orchestration.config.cluster import parse_acks, parse_engine
 from orchestration.config.custom_workload import (
     RESERVED_NAMES,
@@ -30,7 +31,7 @@ from orchestration.config.links import parse_links, parse_zone, with_leader_zone
 from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.target import parse_target
-from orchestration.config.thresholds import parse_thresholds
+from orchestration.config.thresholds import Threshold, parse_thresholds
 from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
 from orchestration.input_files import SCENARIO, read_bytes
@@ -139,6 +140,24 @@ def _thresholds(value: Any, key: str) -> tuple[str, ...]:
     return tuple(value)
 
 
+def _requirements(value: Any, key: str) -> tuple[Threshold, ...]:
+    texts = value if isinstance(value, list) else [value]
+    if {*map(type, texts)} - {str}:
+        raise bad_value(key, value, "a string or a list of strings")
+    return requirements.parse(texts, key)
+
+
+def _command(value: Any, key: str) -> str:
+    """No error repeats the value, which may contain a secret."""
+    command = parse_command(value if isinstance(value, str) else "", key)
+    if command_has_password(command):
+        raise UsageError(
+            f"{key} contains a password, which would be written to logs and reports. Remove it, "
+            "and refer to a variable, such as DATABASE_PASSWORD"
+        )
+    return _without_nul(command, key)
+
+
 def _without_nul(text: str, key: str) -> str:
     """No path or argument can have this character, which TOML can spell."""
     if "\0" in text:
@@ -181,6 +200,7 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "name": ("name", _name),
     "description": ("", _of(str, "a string")),
     "thresholds": ("thresholds", _thresholds),
+    "require": ("requirements", _requirements),
     "followers": ("links", read_followers),
     **{table: ("", _of(dict, "a table")) for table in TABLES},
     "cluster.engine": ("engine", _typed(parse_engine)),
@@ -195,6 +215,7 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "cluster.attach": ("attach_url", _typed(parse_target)),
     "load.workload": ("workload", _typed(Choice(WORKLOADS).parse)),
     "load.locustfile": ("locustfile", _locustfiles),
+    "load.app": ("app", _command),
     "load.host": ("host", _text_of(parse_host)),
     "load.locust_options": ("locust_options", _text_of(parse_arguments)),
     "load.pgbench": ("pgbench", _scripts),
@@ -248,6 +269,7 @@ class _Reader:
             except UsageError as problem:
                 self._fail(self._line(key), str(problem))
         options.pop("", None)
+        options["app_folder"] = Path(self._path).parent.absolute() if "app" in options else None
         if "followers" in values:
             self._count_followers(values, options)
         if zone := options.pop("leader_zone", None):

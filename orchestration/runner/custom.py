@@ -144,7 +144,7 @@ def _read_locustfile(path: Path, request: SweepRequest) -> tuple[CustomWorkload,
                 "Omit --app."
             )
         listening_address(custom.host)  # or raise an error
-        custom = replace(custom, app=options.app, app_folder=str(Path.cwd()))
+        custom = replace(custom, app=options.app, app_folder=str(options.app_folder or Path.cwd()))
     if custom.kind == "sql":
         _require_sql(f"The SqlUser in {path}", request)
     if custom.kind == "locust" and cluster.attach_url is None and not custom.app:

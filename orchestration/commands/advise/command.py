@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Mapping, Sequence
+from os.path import normpath
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -9,10 +10,13 @@ from msgspec.structs import replace
 from orchestration.commands.advise import report
 from orchestration.commands.advise.cost_sentences import UNKNOWN_COST
 from orchestration.commands.advise.decision import Status, decide
+from orchestration.commands.advise.requirements import MEASURED
 from orchestration.commands.advise.results import advise
-from orchestration.commands.advise.selection import SUPERSEDED, Obstacle, Why, select
-from orchestration.commands.advise.stored import origin_of, read_all, read_named
+from orchestration.commands.advise.selection import SUPERSEDED, Obstacle, Subject, Why, select
+from orchestration.commands.advise.stored import AnyRun, origin_of, read_all, read_named
 from orchestration.commands.advise.summary import Conditions
+from orchestration.config.request import SweepRequest
+from orchestration.config.requirements import APPLICATION_QUANTITIES, not_overridden
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.runner.output import MEMO, OutputOptions, report_page
@@ -20,23 +24,33 @@ from orchestration.runs.records import Run
 from orchestration.shell import join, quote
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import print_note, print_problem
-from orchestration.text import count, valid_text
+from orchestration.text import count, series, valid_text
 
 FOLDER = "advice"
 MOST_SKIPPED_SHOWN = 10
+_OTHER_WORKLOAD = Obstacle(Why.UNUSABLE, "it did not run the scenario's locustfile")
 
 
 def run(
-    runs: Sequence[Path], root: Path, conditions: Conditions, *, is_quiet: bool, is_json: bool
+    runs: Sequence[Path],
+    root: Path,
+    conditions: Conditions,
+    scenario: SweepRequest = SweepRequest(),  # noqa: B008 - it is frozen
+    *,
+    is_quiet: bool,
+    is_json: bool,
 ) -> int:
     """Join the runs, write the page, print it, and return the exit code.
 
     Args:
         runs: Folders of runs. If empty, the best runs of each engine below the root are used.
         root: Folder of all runs; receives the page.
+        scenario: The settings of --scenario; all unset without that option.
     """
     stored, unreadable = (read_named(runs), {}) if runs else read_all(root)
-    subjects, skipped = select(stored, is_named=bool(runs), rate_per_s=conditions.writes_per_s)
+    own = {path: each for path, each in stored.items() if runs or not _is_foreign(each, scenario)}
+    subjects, skipped = select(own, is_named=bool(runs), rate_per_s=conditions.writes_per_s)
+    skipped |= dict.fromkeys(stored.keys() - own.keys(), _OTHER_WORKLOAD)
     for path, problem in unreadable.items():
         clause = f"it cannot be read ({str(problem).removesuffix('.')})"
         skipped[path] = Obstacle(Why.UNUSABLE, clause)
@@ -48,7 +62,7 @@ def run(
             "pass the folder of such a run."
         )
     folders = {origin_of(stored_run).run: _shell_path(path) for path, stored_run in stored.items()}
-    advice = advise(subjects, conditions, folders)
+    advice = advise(subjects, _with_limits(conditions, scenario, subjects), folders)
     sweeps = [subject.sweep for subject in subjects if subject.sweep]
     own_command = join(["quorumeter", *map(valid_text, sys.argv[1:])])
     advice = replace(advice, commands=[*advice.commands, own_command])
@@ -66,6 +80,42 @@ def run(
         is_cost_missing = status is Status.COST_UNKNOWN
         print_problem(UNKNOWN_COST if is_cost_missing else f"{headline} Result: {status.badge}.")
     return exit_code
+
+
+def _is_foreign(stored: AnyRun, scenario: SweepRequest) -> bool:
+    """Whether this is a sweep of another workload. The other runs must then match the sweep."""
+    locustfile = scenario.custom.locustfile
+    if locustfile is None or not isinstance(stored, Run):
+        return False
+    custom = stored.manifest.custom
+    # The name still matches after the runs have been copied to another checkout.
+    has_name = stored.manifest.run.partition("/")[0] == scenario.name
+    return custom is None or not (has_name or normpath(custom.path) == normpath(locustfile))
+
+
+def _with_limits(
+    conditions: Conditions, scenario: SweepRequest, subjects: Sequence[Subject]
+) -> Conditions:
+    """Add the scenario's limits, except for those that only a rehearsal has measured.
+
+    The memo reports a rehearsal's breaches. As requirements, its limits would ask for a drill.
+    """
+    faults = [fault for each in subjects for used in each.rehearsals for fault in used.faults]
+    rehearsed = {test.text for fault in faults for test in fault.requirements}
+    taken, unchecked = [], []
+    for limit in not_overridden(scenario.all_limits, conditions.requirements):
+        has_failovers = any(
+            subject.drills or (subject.chaos and limit.quantity not in APPLICATION_QUANTITIES)
+            for subject in subjects
+        )
+        is_known = limit.is_of_trials or limit.quantity in MEASURED.quantities
+        if is_known and limit.quorums is None and (has_failovers or limit.text not in rehearsed):
+            taken.append(limit)
+        elif limit.text not in rehearsed:
+            unchecked.append(f"limit `{limit.text}`")
+    if unchecked:
+        print_problem(f"This command does not use the scenario's {series(unchecked)}.")
+    return replace(conditions, requirements=(*taken, *conditions.requirements))
 
 
 def _shell_path(path: Path) -> str:

@@ -145,6 +145,7 @@ class _Rehearsal:
             database_url=self._url_at(deployment.address, deployment),
             password=self.secret,
             log_path=folder / APP_LOG,
+            folder=Path(self.plan.workload.app_folder).absolute(),
             held=self.guard.held,
         ) as app:
             # Only now, because some migration tools refuse a database with an unknown table.
