@@ -89,7 +89,7 @@ CHECKS: Final = (
     Check("pools:PyMySQL", 6, _POOLS),
     Check("pools:mysql2", 6, _POOLS),
     Check("pools:PgBouncer", 5, _POOLS),
-    Check("pools:test_guide", 6, "guides/rehearsal examples/shop test_guide"),
+    Check("pools:test_guide", 6, "guides/application guides/rehearsal examples/shop test_guide"),
     Check("pools:test_every_snippet", 1, _POOLS),
     Check("rehearsals:test_faults", 7, _REHEARSAL),
     Check("rehearsals:test_healthy", 8, _REHEARSAL),

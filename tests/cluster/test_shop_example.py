@@ -1,8 +1,7 @@
-"""The example of docs/guides/own-workload.md, run by a shell as the page shows it."""
+"""The example of docs/guides/application.md, run by a shell as the page shows it."""
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -14,9 +13,8 @@ import pytest
 
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from tests.cluster.background import tool
-from tests.cluster.shop_script import DELAY_MS, documented_script, script_of
+from tests.cluster.shop_script import DELAY_MS, copy_shop, fix_shop, script_of
 from tests.cluster.tool import assert_told, rows_of
-from tests.docs.pages import ROOT
 
 __all__ = ["tool"]
 COMMITS = {"GET /stock": 0, "POST /cart": 1, "POST /checkout": 5}
@@ -39,7 +37,7 @@ def added_ms(rows, name):
 def in_shop(tool, require_server, require_program):
     """Runs commands in a copy of the example, and returns their exit code and their output."""
     require_server("postgres")
-    shutil.copytree(ROOT / "docs/examples/shop", tool.home, dirs_exist_ok=True)
+    copy_shop(tool.home)
     return partial(run_script, tool, require_program("bash"))
 
 
@@ -58,15 +56,50 @@ def run_script(tool, bash, script):
             start_new_session=True,
         )
     try:
-        exit_code = shell.wait(300)
+        exit_code = shell.wait(600)
     finally:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGTERM)
     return exit_code, " ".join(log.read_text().split())
 
 
-def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, in_shop):
-    exit_code, output = in_shop(documented_script())
+def test_one_file_leads_from_the_fixed_shop_to_its_memo(tool, in_shop):
+    """With shorter waits. The latency limit is one that a busy machine cannot breach."""
+    fix_shop(tool.home)
+    scenario = tool.home / "shop.toml"
+    scenario.write_text(scenario.read_text().replace("p95 < 1s", "p50 < 60s"))
+    check_each_commit_adds_the_link_delay(tool, in_shop)
+    check_recovery_from_every_fault(tool, in_shop)
+    _, output = in_shop(script_of("application", "Write the memo"))
+    advice = json.loads((tool.home / "reports/advice/advice.json").read_text())
+    assert advice["conditions"]["writes_per_s"] == 30
+    assert [limit["text"] for limit in advice["conditions"]["requirements"]] == ["p50 < 60s"]
+    assert "Skipped" not in output
+    assert "did not use `--ack" not in output
+
+
+def check_recovery_from_every_fault(tool, in_shop):
+    exit_code, output = in_shop(f"{script_of('application', 'Rehearse it').strip()} --settle 2s")
+    assert exit_code == 0, output
+    summary = json.loads((tool.home / "reports/latest/summary.json").read_bytes())
+    faults = {result["fault"]: result for result in summary["faults"]}
+    assert {name: result["drill"]["failovers"] for name, result in faults.items()} == {
+        "crash": 1,
+        "read-only": 1,
+        "dead-host": 1,
+        "one-standby": 0,
+        "no-quorum": 0,
+    }
+    for name, result in faults.items():
+        writes = (result["app_lost"], result["app_duplicates"])
+        assert (result["outcome"], writes) == ("recovered", (0, 0)), name
+    # Each fault lasts 5 s.
+    assert min(faults[name]["app_downtime_s"] for name in ("crash", "no-quorum")) > 4
+
+
+def check_each_commit_adds_the_link_delay(tool, in_shop):
+    sweep = script_of("application", "Measure the cost and the load").strip()
+    exit_code, output = in_shop(f"{sweep} --users 10 --trials 3 --duration 3")
     trials = next(tool.home.glob("reports/**/trials.jsonl"), None)
     assert trials, output
     assert_told(exit_code, tool.home / "reports")
@@ -79,7 +112,7 @@ def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, in_shop):
 
 def test_the_pool_cannot_carry_the_rate_at_k1_and_the_memo_does_not_recommend_it(tool, in_shop):
     """On a busy machine, the memo may not know whose limit that is."""
-    exit_code, output = in_shop(script_of("own-workload", "At your real rate"))
+    exit_code, output = in_shop(script_of("application", "Try a higher load"))
     rows = [row for row in rows_of(tool.home / "reports") if row["k"] == 1]
     assert len(rows) == 2, output
     assert all(row["stamp"] != "ok" and row["achieved_rate"] < 60 for row in rows)
@@ -93,7 +126,8 @@ def test_the_pool_cannot_carry_the_rate_at_k1_and_the_memo_does_not_recommend_it
 def test_saturate_drives_the_application_with_workers(tool, in_shop):
     """The command of the guide, made short. The pool allows 50 tasks/s."""
     shorter = "--k 1 --start 25 --precision 50% --confirm 1 --duration 3 --workers 2"
-    exit_code, output = in_shop(f"{script_of('throughput', 'An application').strip()} {shorter}")
+    search = script_of("application", "Find the highest rate").strip()
+    exit_code, output = in_shop(f"{search} {shorter}")
     assert exit_code == 0, output
     summary = json.loads((tool.home / "reports/latest/saturation.json").read_text())
     assert summary["unit"] == "task"

@@ -189,13 +189,9 @@ def with_run(folder, page, columns=88):
     )
 
 
-def with_searches(page):
-    database, heading, application = page.partition("## An application")
-    return (
-        with_run(EXAMPLE / "saturate", database)
-        + heading
-        + with_run(EXAMPLE / "shop-saturate", application)
-    )
+def with_shop_search(page):
+    before, heading, search = page.partition("## Find the highest rate")
+    return before + heading + with_run(EXAMPLE / "shop-saturate", search)
 
 
 def with_prediction(page):
@@ -207,8 +203,8 @@ PARTS = {
     README: lambda page: with_run(DEFAULT_SWEEP, with_figures(page), columns=80),
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
-    GUIDES / "throughput.md": with_searches,
-    GUIDES / "own-workload.md": partial(with_run, EXAMPLE / "shop"),
+    GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),
+    GUIDES / "application.md": with_shop_search,
     GUIDES / "drills.md": partial(with_run, EXAMPLE / "drill"),
     GUIDES / "network.md": with_prediction,
 }

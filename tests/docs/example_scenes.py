@@ -13,7 +13,7 @@ from orchestration.system.network import HOST, free_ports
 from tests.browser.live_page import expect_loss, press
 from tests.cluster.drill import advice
 from tests.cluster.drill.patroni import SECRET, running_patroni
-from tests.cluster.shop_script import documented_script, script_of
+from tests.cluster.shop_script import script_of
 from tests.cluster.tool import Tool
 from tests.cluster.web import playing
 from tests.docs.pages import ROOT
@@ -41,13 +41,15 @@ def saturate_pgbench(scratch):
 
 def sweep_shop(scratch):
     shutil.copytree(ROOT / SHOP, scratch, dirs_exist_ok=True)
-    subprocess.run(["bash", "-c", documented_script()], cwd=scratch, check=True)
+    sweep = script_of("application", "Measure the cost and the load").strip()
+    options = "--followers 1 --users 10 --trials 3 --duration 3"
+    subprocess.run(["bash", "-c", f"{sweep} {options}"], cwd=scratch, check=True)
 
 
 def saturate_shop(scratch):
     shutil.copytree(ROOT / SHOP, scratch, dirs_exist_ok=True)
     subprocess.run(
-        ["bash", "-c", script_of("throughput", "An application")], cwd=scratch, check=True
+        ["bash", "-c", script_of("application", "Find the highest rate")], cwd=scratch, check=True
     )
 
 

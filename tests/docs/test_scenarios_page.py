@@ -11,7 +11,7 @@ from orchestration.config.scenario import WORKLOADS
 from orchestration.config.scenario_file import KEYS, TABLES, read_scenario, shipped_scenarios
 from orchestration.load.contract.plan import YCSB_WORKLOADS, RequestDistribution
 from orchestration.load.contract.workload import YCSB
-from tests.docs.pages import ROOT, table_after
+from tests.docs.pages import ROOT, code_after, table_after
 
 PAGE = ROOT / "docs" / "reference" / "scenarios.md"
 
@@ -44,3 +44,9 @@ def test_workloads_are_what_the_page_says(mix):
     assert re.search(
         rf"\| `{mix}` \|.*\| {YCSB[mix].request_distribution} \|", PAGE.read_text("utf-8")
     )
+
+
+def test_guide_shows_the_short_scenario_of_the_shop():
+    shown = code_after(ROOT / "docs/guides/application.md", "Describe it", "toml")
+    assert shown == (ROOT / "docs/examples/shop/shop.toml").read_text("utf-8")
+    assert len(shown.splitlines()) <= 15

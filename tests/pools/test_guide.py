@@ -1,4 +1,4 @@
-"""docs/guides/rehearsal.md and its workflow, after `pipx install` and outside the checkout."""
+"""The shop's guides and the workflow, after `pipx install` and outside the checkout."""
 
 import re
 import shutil
@@ -10,11 +10,11 @@ import yaml
 
 from orchestration import shell
 from orchestration.system.network import free_ports
+from tests.cluster.shop_script import GUIDE, fix_shop
 from tests.docs.pages import ROOT, code_after
 from tests.packaging.user import GIT_URL, User
 
-GUIDE = ROOT / "docs/guides/rehearsal.md"
-OWN_APPLICATION = "Rehearse your own application"
+OWN_APPLICATION = "Use your own application"
 OWN_SETTINGS = """
 import os
 login = {part: os.environ[f"DB_{part}"] for part in ("HOST", "PORT", "NAME", "USER", "PASSWORD")}
@@ -29,24 +29,24 @@ def user(tmp_path, require_server):
     return User(tmp_path)
 
 
-def block(heading, language=""):
-    return re.sub(r"(?m)^\$ ", "", code_after(GUIDE, heading, language)).replace("28000", PORT)
-
-
-def fix_shop(folder):
-    app = folder / "app.py"
-    app.write_text(re.sub(r"(?m)^DATABASE_URL = .*\n", block("Fix it", "python"), app.read_text()))
+def block(heading, language="", page=GUIDE):
+    return re.sub(r"(?m)^\$ ", "", code_after(page, heading, language)).replace("28000", PORT)
 
 
 def test_the_shop_fails_two_faults_until_it_is_fixed(user):
     user.run(f"pipx install {GIT_URL}")
-    output = user.run(block("Set up the example") + block("Rehearse it"), exit_codes=(99,))
+    free_port = f"sed -i.bak s/28000/{PORT}/ shop.toml\n"
+    output = user.run(
+        block("Set up the example") + free_port + block("Rehearse it"), exit_codes=(99,)
+    )
     user.folder /= "shop"
     failed = [fault["fault"] for fault in user.summary["faults"] if fault["outcome"] != "recovered"]
     assert failed == ["read-only", "dead-host"], output
     assert block("Rehearse it", "text").splitlines()[0] in output
     assert "ReadOnly" in (user.folder / "reports/latest/faults/read-only/app.log").read_text()
-    at_k0 = ". .venv/bin/activate\n" + block("See what k buys")
+    at_k0 = ". .venv/bin/activate\n" + block(
+        "See what k buys", page=GUIDE.with_name("rehearsal.md")
+    )
     user.run(at_k0, exit_codes=(1,))
     assert user.summary["faults"][0]["app_lost"] > 0
     user.run(at_k0.replace("--k 0", "--k 1"))
@@ -63,6 +63,7 @@ def test_a_project_with_migrations_a_login_and_its_own_variables(user):
         settings.write(OWN_SETTINGS)
     (user.folder / "start.sh").write_text(block(OWN_APPLICATION, "sh"))
     (user.folder / "locustfile.py").write_text(block(OWN_APPLICATION, "python"))
+    (user.folder / "site.toml").write_text(block(OWN_APPLICATION, "toml"))
     with_django = f'PATH="$HOME/.local/bin":{shell.quote(Path(sys.executable).parent)}:"$PATH"\n'
     user.run(with_django + block(OWN_APPLICATION))
     (crash,) = user.summary["faults"]

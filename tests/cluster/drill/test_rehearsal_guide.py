@@ -1,12 +1,10 @@
-"""The commands of docs/guides/rehearsal.md on its example shop, with shorter waits.
+"""The rehearsals that the example shop fails in the guides, with shorter waits.
 
-`nox -s pools` follows the same page word for word, with its installations.
+`nox -s pools` follows the same pages word for word, with their installations.
 """
 
 import json
 import os
-import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -14,21 +12,22 @@ from pathlib import Path
 import pytest
 
 from orchestration.system.network import free_ports
+from tests.cluster.shop_script import GUIDE, copy_shop
 from tests.cluster.tool import ROOT, run_folder
 from tests.docs.pages import code_after, invocations_of
 
-GUIDE = ROOT / "docs/guides/rehearsal.md"
-ALL_FAULTS, TWO_FAULTS, ASYNCHRONOUS = (
+TWO_FAULTS = code_after(GUIDE, "Fix it").split()[2:]
+(ASYNCHRONOUS,) = (
     invocation.arguments
-    for invocation in invocations_of(GUIDE, "quorumeter")
-    if "uvicorn app:app --port 28000" in invocation.arguments
+    for invocation in invocations_of(ROOT / "docs/guides/rehearsal.md", "quorumeter")
+    if "--app" in invocation.arguments
 )
 
 
 @pytest.fixture
 def shop(tmp_path, require_server):
     require_server("postgres")
-    return shutil.copytree(ROOT / "docs/examples/shop", tmp_path / "shop")
+    return copy_shop(tmp_path / "shop")
 
 
 def rehearse(tool, shop, *arguments, exit_code):
@@ -60,24 +59,6 @@ def test_shop_fails_two_faults(tool, shop):
         "dead-host": "stayed-on-dead-host",
     }
     assert "ReadOnly" in (shop / "reports/latest/faults/read-only/app.log").read_text()
-
-
-def test_fixed_shop_recovers_from_every_fault(tool, shop):
-    app, fix = shop / "app.py", code_after(GUIDE, "Fix it", "python")
-    app.write_text(re.sub(r"(?m)^DATABASE_URL = .*\n", fix, app.read_text()))
-    faults = rehearse(tool, shop, *ALL_FAULTS, exit_code=0)
-    assert {name: result["drill"]["failovers"] for name, result in faults.items()} == {
-        "crash": 1,
-        "read-only": 1,
-        "dead-host": 1,
-        "one-standby": 0,
-        "no-quorum": 0,
-    }
-    for name, result in faults.items():
-        writes = (result["app_lost"], result["app_duplicates"])
-        assert (result["outcome"], writes) == ("recovered", (0, 0)), name
-    # Each fault lasts 5 s.
-    assert min(faults[name]["app_downtime_s"] for name in ("crash", "no-quorum")) > 4
 
 
 def test_asynchronous_replication_loses_orders(tool, shop):
