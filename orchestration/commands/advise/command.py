@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orchestration.commands.advise import report
 from orchestration.commands.advise.cost_sentences import UNKNOWN_COST
 from orchestration.commands.advise.decision import Status, decide
+from orchestration.commands.advise.evidence import LOSS_EVENTS, LOST
 from orchestration.commands.advise.requirements import MEASURED
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import SUPERSEDED, Obstacle, Subject, Why, select
@@ -103,7 +104,8 @@ def _with_limits(
     faults = [fault for each in subjects for used in each.rehearsals for fault in used.faults]
     rehearsed = {test.text for fault in faults for test in fault.requirements}
     taken, unchecked = [], []
-    for limit in not_overridden(scenario.all_limits, conditions.requirements):
+    in_file = not_overridden(scenario.all_limits, conditions.requirements)
+    for limit in in_file:
         has_failovers = any(
             subject.drills or (subject.chaos and limit.quantity not in APPLICATION_QUANTITIES)
             for subject in subjects
@@ -115,7 +117,12 @@ def _with_limits(
             unchecked.append(f"limit `{limit.text}`")
     if unchecked:
         print_problem(f"This command does not use the scenario's {series(unchecked)}.")
-    return replace(conditions, requirements=(*taken, *conditions.requirements))
+    requirements = (*taken, *conditions.requirements)
+    # A limit that was written for the sweep must not turn the memo into one on k=0.
+    needs_protection = bool(scenario.all_limits and requirements) and not any(
+        limit.quantity in {LOST, LOSS_EVENTS} and limit.limit for limit in requirements
+    )
+    return replace(conditions, requirements=requirements, needs_protection=needs_protection)
 
 
 def _shell_path(path: Path) -> str:

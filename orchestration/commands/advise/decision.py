@@ -210,5 +210,7 @@ def _needs(advice: Advice) -> str:
     """Return the requirements as a predicate: "meets p99<80ms and sustains 300 writes/s"."""
     requirements = " and ".join(literal(each.text) for each in advice.conditions.requirements)
     text = f"meets {requirements}" if requirements else "prevents data loss in a failover"
+    if advice.conditions.needs_protection:
+        text = f"protects acknowledged writes{',' if advice.rate_needed else ' and'} {text}"
     rate = advice.rate_needed
     return text if rate is None else f"{text} and sustains {exact(rate)} {advice.rate_unit}"

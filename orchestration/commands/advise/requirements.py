@@ -143,6 +143,10 @@ class _Checker:
 
     def implied_checks(self) -> Iterator[_Check]:
         option = self._option
+        if self._advice.conditions.needs_protection:
+            protection = self.check_data_loss()
+            # No further run could show that k=0 prevents data loss.
+            yield protection._replace(answer=MISSED) if option.quorum == 0 else protection
         # If the server chose the majority, it has accounted for members without a vote.
         majority = 1 if option.ack == "majority" else majority_quorum(option.followers)
         needs_majority = recorded_engine(option.engine).needs_majority

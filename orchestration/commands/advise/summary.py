@@ -40,11 +40,17 @@ UNKNOWN: Final[Answer] = "unknown"
 
 
 class Conditions(msgspec.Struct, frozen=True, kw_only=True):
-    """The user's deployment, as far as they know it, and their requirements."""
+    """The user's deployment, as far as they know it, and their requirements.
+
+    Attributes:
+        needs_protection: whether k must prevent data loss in addition to the requirements, which
+            otherwise replace that default.
+    """
 
     failures_per_year: float
     writes_per_s: float | None
     requirements: tuple[Threshold, ...]
+    needs_protection: bool = False
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):

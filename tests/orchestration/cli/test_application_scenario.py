@@ -108,11 +108,19 @@ def test_wrong_value_is_refused_with_its_line(line, message, capsys):
 def test_advice_takes_the_rate_and_the_limits_but_no_sweep_of_another_workload(capsys):
     reports = Reports(Path("reports").absolute())
     sweep = reports.root / reports.sweep(url="")
-    file = scenario(APP + "load.rate = 40")
+    limits = 'require = "p95<1ms and app_downtime<9s"\nthresholds = ["p50<1s at k=2"]\n'
+    file = scenario(LOAD + limits + "load.rate = 40")
     assert run(["advise", file]) == 64
     assert "did not run the scenario's locustfile" in capsys.readouterr().err
     assert run(["advise", file, str(sweep), "--json", "--require=p95<9s"]) == 2
     printed = capsys.readouterr()
     conditions = json.loads(printed.out)["conditions"]
     assert (conditions["writes_per_s"], texts(conditions)) == (40, ["app_downtime<9s", "p95<9s"])
-    assert "limit `app_lost=0`" in printed.err
+    assert "limit `p50 < 1s at k=2`" in printed.err
+
+
+@pytest.mark.parametrize(("limit", "exit_code"), [("p50<9s", 0), ("p50<1us", 99)])
+def test_latency_limit_in_a_scenario_does_not_permit_data_loss(limit, exit_code, capsys):
+    Reports(Path("reports").absolute()).sweep(url="")
+    assert run(["advise", scenario(f'require = "{limit}"'), "--json"]) == exit_code
+    assert "missed" in json.loads(capsys.readouterr().out)["options"][0]["answers"]

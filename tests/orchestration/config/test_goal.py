@@ -9,8 +9,9 @@ from functools import partial
 import msgspec
 import pytest
 
-from orchestration.config.goal import Goal, make_goal
+from orchestration.config.goal import Goal, is_objective, make_goal
 from orchestration.config.request import to_scenario
+from orchestration.config.thresholds import parse_threshold
 from orchestration.errors import UsageError
 from tests.orchestration.requests import sweep_request
 
@@ -155,3 +156,8 @@ def test_random_arrivals_need_more_requests_to_spare():
     goal_of = partial(make_goal, objective="p95 < 1s", precision=0.1, confirm=3)
     poisson = goal_of(replace(SHORT, arrivals="poisson"))
     assert poisson.search.lowest_rate_per_s * SHORT.duration_s > 200 + 3 * 200**0.5
+
+
+@pytest.mark.parametrize(("text", "fits"), [("p95<1s", True), ("errors<1%", False)])
+def test_only_some_limits_can_be_an_slo(text, fits):
+    assert is_objective(parse_threshold(text, "require")) is fits
