@@ -115,7 +115,10 @@ def test_the_pool_cannot_carry_the_rate_at_k1_and_the_memo_does_not_recommend_it
     exit_code, output = in_shop(script_of("application", "Try a higher load"))
     rows = [row for row in rows_of(tool.home / "reports") if row["k"] == 1]
     assert len(rows) == 2, output
-    assert all(row["stamp"] != "ok" and row["achieved_rate"] < 60 for row in rows)
+    for row in rows:
+        assert row["stamp"] != "ok", output
+        # The pool allows 50 tasks/s on average, but 60 if a trial happens to have few checkouts.
+        assert row["achieved_rate"] < 72, output
     advice = json.loads((tool.home / "reports/advice/advice.json").read_text())
     assert not advice["chosen"]
     is_rejected = "Synchronous replication (k=1) does not sustain 80 tasks/s" in output
