@@ -29,6 +29,9 @@ from orchestration.text import estimated, exact, latency_decimals, ms, shortened
 UNKNOWN_COST: Final = (
     "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
 )
+_OVERLOADED: Final = (
+    "Not known, because latency keeps growing in an overload. Use a lower `--rate`."
+)
 
 
 def cost(option: Option, advice: Advice) -> Iterator[str]:
@@ -45,7 +48,8 @@ def cost(option: Option, advice: Advice) -> Iterator[str]:
         yield from _todays_cost(option, advice)
         yield from _slower_commits(same_cost, added, advice)
     else:
-        yield UNKNOWN_COST
+        is_overloaded = same_cost and main_cost(same_cost, advice).is_overloaded
+        yield _OVERLOADED if is_overloaded else UNKNOWN_COST
         mean = facts_of(option, advice).latencies.get("mean")
         if same_cost and same_cost.load and mean:
             rate = load.load_in_words(same_cost, advice.workloads)

@@ -124,8 +124,8 @@ def _doubts(option: Option, advice: Advice) -> set[Status]:
         Status.COST_UNKNOWN: not facts.is_cost_known,
         Status.UNPROTECTED_AFTERWARD: facts.is_lowered_by_failover,
         Status.REHEARSAL_INCONCLUSIVE: bool(facts.inconclusive_rehearsals),
-        Status.UNTESTED: not option.is_tested,
-        Status.FEW_FAILOVERS: option.answer != MET or not is_enough,
+        Status.UNTESTED: not (option.is_tested or option.is_rehearsed),
+        Status.FEW_FAILOVERS: option.answer != MET or not (is_enough and option.is_tested),
     }
     return {status for status, does_apply in applies.items() if does_apply}
 
@@ -172,8 +172,10 @@ def _recommendation(option: Option, advice: Advice) -> str:
     if facts_of(option, advice).shortage and runbook_of(policy).configuration:
         title = f"Once that is resolved, {title[0].lower()}{title[1:]}"
     text = f"{title} (k={option.k}){where}."
-    if advice.conditions.requirements or advice.rate_needed:
-        text += f" It {_needs(advice)}."
+    answers = advice.answers_on(option)
+    has_rate = bool(advice.rate_needed) and not (answers and answers.load.rate)
+    if advice.conditions.requirements or has_rate:
+        text += f" It {_needs(advice, has_rate=has_rate)}."
     if facts_of(option, advice).has_lost_after_failover:
         text += " In a drill, it ended at a failover, and the next failover lost data."
     if Status.NOT_RESUMED in _doubts(option, advice):
@@ -206,11 +208,11 @@ def _why_none(advice: Advice) -> str:
     return f"No k {_needs(advice)}."
 
 
-def _needs(advice: Advice) -> str:
+def _needs(advice: Advice, *, has_rate: bool = True) -> str:
     """Return the requirements as a predicate: "meets p99<80ms and sustains 300 writes/s"."""
     requirements = " and ".join(literal(each.text) for each in advice.conditions.requirements)
     text = f"meets {requirements}" if requirements else "prevents data loss in a failover"
+    rate = advice.rate_needed if has_rate else None
     if advice.conditions.needs_protection:
-        text = f"protects acknowledged writes{',' if advice.rate_needed else ' and'} {text}"
-    rate = advice.rate_needed
+        text = f"protects acknowledged writes{',' if rate else ' and'} {text}"
     return text if rate is None else f"{text} and sustains {exact(rate)} {advice.rate_unit}"

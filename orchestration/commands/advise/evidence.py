@@ -31,6 +31,8 @@ DELAYS: Final = ("logins", "open_connections")
 """For how long such clients of an address failed, including the outage. No k changes that."""
 LOST: Final = "lost"
 LOST_SPAN: Final = "rpo"
+APP_LOST: Final = "app_lost"
+APP_ERRORS: Final = "app_errors"
 LOSS_EVENTS: Final = "loss_events/yr"
 FURTHER_LOSSES: Final = "further_losses"
 
@@ -139,3 +141,16 @@ def evidence_of(observations: Iterable[Observation], quantity: str) -> Evidence 
     if quantity == LOST:
         return Evidence(Interval(sum(lower), sum(upper)), used)
     return Evidence(Interval(max(lower), max(upper)), used)
+
+
+def lost_span(observations: Sequence[Observation]) -> Evidence | None:
+    """Return the evidence on `LOST_SPAN`, which is observed only for the losses of drills."""
+    lost, spans = evidence_of(observations, LOST), evidence_of(observations, LOST_SPAN)
+    if lost is None or not lost.interval.least:
+        return lost
+    if spans is None:  # even a single lost write is more than none
+        return lost._replace(interval=Interval(1.0))
+    has_every_span = len(spans.observations) == sum(each.is_loss for each in observations)
+    if has_every_span and math.isfinite(lost.interval.most):
+        return spans
+    return spans._replace(interval=Interval(spans.interval.least))

@@ -58,10 +58,28 @@ def results(advice: Advice) -> Iterator[Result]:
             by_engine[engine] = {"To use a quorum": [remedies], **by_engine.get(engine, {})}
     for engine, understood in load.how_understood(advice):
         by_engine.setdefault(engine, {})["Your rate"] = [understood]
+    for engine in advice.answers:
+        by_engine[engine] = _with_answers(by_engine.get(engine, {}), engine, advice)
     for engine, lines in by_engine.items():
         for name, sentences in lines.items():
             if text := " ".join(filter(None, sentences)):
                 yield Result(f"{name} on {engine}" if advice.has_several_engines else name, text)
+
+
+def _with_answers(
+    lines: dict[str, Iterable[str]], engine: str, advice: Advice
+) -> dict[str, Iterable[str]]:
+    """Put an application's answers first, and leave out the lines that they replace."""
+    answers = advice.answers[engine]
+    is_in_headline = (advice.provisional | advice.chosen).get(engine) == answers.k
+    at_k = "" if is_in_headline else f" at k={answers.k}"
+    replaced = {"Cost", "Your rate"} if answers.load.answer == MET else {"Cost"}
+    return {
+        f"Cost{at_k}": [answers.cost.text],
+        f"Carries the load{at_k}": [answers.load.text],
+        f"Survives a failover{at_k}": [answers.failover.text],
+        **{name: sentences for name, sentences in lines.items() if name not in replaced},
+    }
 
 
 def _lines(option: Option, advice: Advice) -> dict[str, Iterable[str]]:
@@ -107,7 +125,7 @@ def _limits(option: Option, advice: Advice) -> Iterator[str]:
 
 def _benefit(option: Option, advice: Advice, policy: Policy, runbook: Runbook) -> Iterator[str]:
     first = advice.options_of(option.engine)[0]
-    if option.k and not option.is_tested:
+    if option.k and not option.is_tested_beyond_rehearsals:
         yield f"Writes wait for a copy on {_followers(policy, option.k)}."
     if cluster := advice.existing.get(option.engine):
         yield from drills.losses(cluster, option.k)

@@ -18,6 +18,7 @@ from orchestration.commands.chaos.results import counting_condition
 from orchestration.commands.saturate import next_command as after_search
 from orchestration.commands.saturate.results import summarise
 from orchestration.commands.sweep import next_command as after_sweep
+from orchestration.config import rehearsal
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
 from orchestration.engines.interface.managers import service_named
@@ -74,7 +75,28 @@ class NextRuns(NamedTuple):
                     f"too few faults occurred {counting_condition(is_aimed=run.is_aimed)}; {remedy}"
                 )
         untested = sorted({k} | ({*self.quorums} - {*tested} - self.ruled_out))
-        return f"failovers were not tested; {self._run('chaos', untested, self._same_faults())}"
+        is_rehearsed = any(each.k == k for each in self.subject.own_rehearsals)
+        why = "the rehearsal cannot show that" if is_rehearsed else "failovers were not tested"
+        return f"{why}; {self._run('chaos', untested, self._same_faults())}"
+
+    def for_rehearsal(self, k: int) -> str:
+        subject, custom = self.subject, self.subject.application
+        if subject.engine not in rehearsal.ENGINES:
+            return "run `quorumeter drill` at this k, with the application's locustfile (`-f`)"
+        for run in subject.own_rehearsals:
+            if run.k == k and (command := repeatable(run.command, "rehearse")):
+                return f"run {code(shell.join(shell.with_options(command, {'--faults': None})))}"
+        swept = repeatable(self.sweep.manifest.command, "sweep") if self.sweep else None
+        if custom is None or swept is None:
+            return f"run `quorumeter rehearse --k {k}` with the application's `--app` and `-f`"
+        options = {"--engine": subject.engine, **workload_options(custom)}
+        if not custom.app:  # it ran elsewhere, but a rehearsal must start it on this machine
+            options |= {"--app": "COMMAND", "--host": "LOCAL_URL"}
+        elif shell.value_of(swept, "--scenario") and not shell.value_of(swept, "--app"):
+            names = ("--scenario", "--locustfile", *options)
+            options = {name: shell.value_of(swept, name) for name in names}
+        options |= {"--k": k, "--out": shell.value_of(swept, "--out")}
+        return f"run {code(shell.join(['quorumeter', 'rehearse', *shell.to_words(options)]))}"
 
     def for_latency(
         self, latency: Configuration | None, statistic: str = "mean", figure: Figure | None = None

@@ -15,6 +15,7 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.cost import latencies_of
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
+    APP_ERRORS,
     DOWNTIME,
     FURTHER_LOSSES,
     LATENCIES,
@@ -35,6 +36,7 @@ from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.drill.verdict import interval_of
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import QuorumResult
+from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES
 from orchestration.findings.configurations import Configuration
 
 
@@ -109,7 +111,7 @@ def of_chaos(
 
 
 def of_rehearsal(run: RehearsalSummary) -> Iterator[Observation]:
-    """A rehearsal does not try to lose writes, so only a loss is evidence."""
+    """Yield the database's losses, which count whichever application ran."""
     for result in run.faults:
         if result.lost:
             yield Observation(
@@ -121,6 +123,28 @@ def of_rehearsal(run: RehearsalSummary) -> Iterator[Observation]:
                 most=None,
                 subject=result.fault,
             )
+
+
+def of_own_rehearsal(run: RehearsalSummary, *, can_show_no_loss: bool) -> Iterator[Observation]:
+    """Yield what a rehearsal of the memo's application found out about writes."""
+    for result in run.faults:
+        if result.outcome == "not-tested":
+            continue
+        observe = partial(
+            Observation,
+            run=run.run,
+            source=Source.REHEARSAL,
+            k=run.k,
+            subject=result.fault,
+            is_conclusive=result.fault in FAILOVERS and not result.is_undecided,
+        )
+        for quantity in WRITE_QUANTITIES:
+            counts = result.write_counts(quantity)
+            found = sum(filter(None, counts))
+            is_complete = bool(counts) and None not in counts
+            yield observe(quantity=quantity, least=found, most=found if is_complete else None)
+        if can_show_no_loss and result.drill and interval_of(LOST, result.drill).most == 0:
+            yield observe(quantity=LOST, least=0, most=0, failovers=result.drill.failovers)
 
 
 def of_drill(drill: Drill) -> Iterator[Observation]:
@@ -201,10 +225,11 @@ def _of_outages(drill: Drill, part: DrillSummary, *, has_one_k: bool) -> Iterato
         downtime = observe(quantity, interval, is_conclusive=ending is Ending.FAILOVER)
         yield replace(downtime, ending=ending)
     if is_failover_test and (part.application or drill.manifest.plan.workload):
-        interval = interval_of(APP_DOWNTIME, part)
-        if not has_one_k:  # only the longest downtime of the whole drill is known
-            interval = Interval(0.0, interval.most)
-        yield observe(APP_DOWNTIME, interval, is_conclusive=has_failover)
+        for quantity in (APP_DOWNTIME, APP_ERRORS):
+            interval = interval_of(quantity, part)
+            if not has_one_k:  # only the result of the whole drill is known
+                interval = Interval(0.0, interval.most)
+            yield observe(quantity, interval, is_conclusive=has_failover)
 
 
 def _ending_of(outage: OutageResult) -> Ending:

@@ -5,17 +5,20 @@ These clauses draw on the results of the runs. No answer depends on them.
 
 import math
 from collections.abc import Iterator
-from typing import Literal, cast
+from typing import Final, Literal, cast
 
 from msgspec.structs import replace
 
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.evidence import (
     APP_DOWNTIME,
+    APP_ERRORS,
+    APP_LOST,
     DOWNTIMES,
     FURTHER_LOSSES,
     LOSS_EVENTS,
     LOST,
+    LOST_SPAN,
     RATE,
     Ending,
     Evidence,
@@ -32,6 +35,7 @@ from orchestration.commands.drill import sentences
 from orchestration.commands.saturate.results import rate_in_words
 from orchestration.config.limits import MOST_KILLS_PER_K
 from orchestration.config.quantities import Unit
+from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -50,6 +54,8 @@ from orchestration.text import (
     span,
 )
 
+INCONCLUSIVE: Final = "inconclusive, because "
+
 
 def risk_without_quorum(k: Literal[0] | HiddenQuorum, *, is_tested: bool = False) -> str:
     if isinstance(k, HiddenQuorum):
@@ -64,7 +70,7 @@ def evidence_in_words(quantity: str, evidence: Evidence) -> str:
     """Return "21.3 to 25.0 s", "at least 110.0 s" or "0"."""
     least, most = evidence.interval
     ends = [least] if math.isinf(most) else [least, most]
-    if quantity in DOWNTIMES:
+    if quantity in {*DOWNTIMES, LOST_SPAN}:
         text = seconds_span([end / MS_PER_S for end in ends])
     elif quantity == RATE:
         text = f"{rate_in_words(least)}/s"
@@ -152,18 +158,16 @@ class Reasons:
         load, text = cast("Load", measured.load), load_in_words(measured, self._advice.workloads)
         if load.kept_up == "machine" and rate_per_s >= load.rate:
             return (
-                f"inconclusive, because this machine's CPUs were overloaded at {text}; stop other "
+                f"{INCONCLUSIVE}this machine's CPUs were overloaded at {text}; stop other "
                 "programs, or run the application and its database on other machines"
             )
         if load.is_closed or rate_per_s != load.rate:
             did = "could not keep up with" if load.has_fallen_behind else "ran at"
             only = "only " if rate_per_s > load.rate else ""
             why = f"the sweep {did} {only}{text}"
-            return f"inconclusive, because {why}; {self._next_runs.for_sweep_at(rate_per_s)}"
+            return f"{INCONCLUSIVE}{why}; {self._next_runs.for_sweep_at(rate_per_s)}"
         if load.kept_up == "doubtful":
-            return (
-                f"inconclusive, because a backlog grew in the sweep; {self._next_runs.for_limit()}"
-            )
+            return f"{INCONCLUSIVE}a backlog grew in the sweep; {self._next_runs.for_limit()}"
         return self._next_runs.for_latency(measured.latency)
 
     def describe(self, quantity: str, evidence: Evidence) -> str:
@@ -176,12 +180,15 @@ class Reasons:
         quantity, measured, next_runs = requirement.quantity, self._measured, self._next_runs
         if quantity == RATE:
             sustained = measured.sustained
-            why = f"inconclusive, because {sustained.why}" if sustained else "not measured"
+            why = f"{INCONCLUSIVE}{sustained.why}" if sustained else "not measured"
             return "; ".join(filter(None, [why, next_runs.for_rate(measured.k, requirement.limit)]))
-        if quantity == APP_DOWNTIME:
+        if quantity in {APP_DOWNTIME, APP_ERRORS}:
             return "not measured on your cluster; drill this k with a locustfile (`-f`)"
-        if quantity in {LOST, FURTHER_LOSSES} and self._option.k == 0:
+        if quantity in {LOST, LOST_SPAN, APP_LOST, FURTHER_LOSSES} and self._option.k == 0:
             return risk_without_quorum(self._option.hidden or 0)
+        if quantity in WRITE_QUANTITIES:
+            remedy = "run `quorumeter rehearse` with this k"
+            return f"not measured; {remedy if self._option.k else 'that requires a k above 0'}"
         if self._option.engine in self._advice.existing and quantity != LOSS_EVENTS:
             return "not measured on your cluster; run `quorumeter drill` with this k"
         return self.not_tested()
@@ -193,6 +200,8 @@ class Reasons:
         outcome = option.outcome
         if quantity == RATE:
             yield next_runs.for_rate(measured.k, requirement.limit)
+        elif quantity in WRITE_QUANTITIES:
+            yield "the rehearsal did not check every write in a failover, so see its report"
         elif Ending.SPLIT_BRAIN in evidence.endings:
             yield "a split brain has no measurable downtime"
         elif evidence.endings == {Ending.SAME_SERVER}:

@@ -6,16 +6,24 @@ rehearsal itself decides how long a fault lasts.
 
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from orchestration.commands.advise.summary import RehearsedFault, UnpassedRehearsal
 from orchestration.commands.rehearsal import write_sentences
+from orchestration.commands.rehearsal.records import CheckedWrites
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.report.markup import code, literal
 from orchestration.text import count, exact, seconds, series
 
 
 def rehearsed_faults(runs: Sequence[RehearsalSummary]) -> Iterator[RehearsedFault]:
+    """Yield the newest result of each fault, at whichever k, and every loss."""
+    seen = set()
     for run in runs:
         for result in run.faults:
+            if result.fault in seen and not result.lost:
+                continue
+            seen.add(result.fault)
             yield RehearsedFault(
                 run=run.run,
                 fault=result.fault,
@@ -30,12 +38,12 @@ def rehearsed_faults(runs: Sequence[RehearsalSummary]) -> Iterator[RehearsedFaul
 
 def unpassed(runs: Sequence[RehearsalSummary]) -> Iterator[UnpassedRehearsal]:
     for run in runs:
-        has_failed = any(_is_failure(result, run.k) for result in run.faults)
+        has_failed = any(is_failure(result, run.k) for result in run.faults)
         if has_failed or any(map(_is_inconclusive, run.faults)):
             yield UnpassedRehearsal(run=run.run, k=run.k, has_failed=has_failed)
 
 
-def _is_failure(result: FaultResult, k: int) -> bool:
+def is_failure(result: FaultResult, k: int) -> bool:
     """The database's loss at k=0 is expected, and is the reason for a quorum."""
     return (
         result.has_failed
@@ -68,6 +76,20 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
             yield f"{name} (k={run.k}) did not meet {series(breached)}."
         if undecided := [result.fault for result in run.faults if _is_inconclusive(result)]:
             yield f"{name} (k={run.k}) is inconclusive for {series(undecided)}. Repeat it."
+
+
+def writes_in_words(results: Sequence[FaultResult]) -> str:
+    """Word the writes of several faults as a rehearsal does those of one: "all 198 stored"."""
+    unchecked = CheckedWrites(request="", acknowledged=0, met_fault=0, obstacle="not-searched")
+    total = replace(
+        results[0],
+        writes=[kind for result in results for kind in result.writes or [unchecked]],
+        untested_retries=[kind for result in results for kind in result.untested_retries],
+        app_lost=sum(result.app_lost or 0 for result in results),
+        app_duplicates=sum(result.app_duplicates or 0 for result in results),
+        unprotected_writes=sum(result.unprotected_writes for result in results),
+    )
+    return write_sentences.outcome(total)
 
 
 def measured_risk(faults: Sequence[RehearsedFault]) -> Iterator[str]:

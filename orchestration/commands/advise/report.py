@@ -115,9 +115,14 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
             yield from hidden.warnings(option.hidden, option, advice)
         elif option in advice.recommended_options:
             yield from _about_setting(option, advice)
-    if any(option.k and not option.is_tested for option in advice.recommended_options):
+    recommended = advice.recommended_options
+    if untested := [
+        each for each in recommended if each.k and not each.is_tested_beyond_rehearsals
+    ]:
         yield Caution(
-            "Data loss and downtime were not tested at this k.",
+            "A local rehearsal cannot predict your cluster's downtime or data loss at this k."
+            if all(option.is_rehearsed for option in untested)
+            else "Data loss and downtime were not tested at this k.",
             "Apply it in staging, and cause a failover during a drill."
             if _drill_command(advice)
             else "",
@@ -193,7 +198,9 @@ def _drill_command(advice: Advice) -> str | None:
         if option and can_help and not (option.drills if option.hidden else option.is_drilled):
             return cluster.drill_command
     for option in advice.recommended_options:
-        relies_on_guarantees = option.k > 0 and option.answer == MET and not option.is_tested
+        relies_on_guarantees = (
+            option.k > 0 and option.answer == MET and not option.is_tested_beyond_rehearsals
+        )
         if relies_on_guarantees and recorded_engine(option.engine).probe:
             return ANY_DRILL
     return None
@@ -217,6 +224,8 @@ def _reasons(advice: Advice) -> list[str]:
         for answer, why in zip(unmet, option.why, strict=False):
             if answer != option.answer:
                 continue  # no further run can help a k that is ruled out
+            if _is_answered(why, option, advice):
+                continue
             if isinstance(option.quorum, int):
                 quorums.setdefault((engine, why), []).append(option.quorum)
             elif advice.conditions.requirements or advice.rate_needed:
@@ -224,3 +233,11 @@ def _reasons(advice: Advice) -> list[str]:
     return lines + [
         f"{engine}k={format_quorums(ks)}: {why}." for (engine, why), ks in quorums.items()
     ]
+
+
+def _is_answered(why: str, option: Option, advice: Advice) -> bool:
+    """Whether the answer on the application's load already gives this reason for the rate."""
+    answers = advice.answers.get(option.engine)
+    if answers is None or not answers.load.why or advice.chosen:
+        return False
+    return why.endswith(answers.load.why)

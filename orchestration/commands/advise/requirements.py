@@ -12,18 +12,22 @@ from msgspec.structs import replace
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.intervals import compare_with_limit
 from orchestration.commands.advise.evidence import (
+    APP_ERRORS,
+    APP_LOST,
     DELAYS,
     DOWNTIME,
     DOWNTIMES,
     FURTHER_LOSSES,
     LOSS_EVENTS,
     LOST,
+    LOST_SPAN,
     OUTAGE,
     RATE,
     Ending,
     Evidence,
     Observation,
     Source,
+    lost_span,
     of_quantity,
 )
 from orchestration.commands.advise.facts import Coverage, facts_of
@@ -48,6 +52,7 @@ from orchestration.commands.advise.summary import (
     Tested,
     rate_unit_of,
 )
+from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.config.thresholds import OF_TRIALS, Measured, Threshold, parse_requirements
 from orchestration.findings.wording import CHECK_WAIT, WAIT_DOUBTS
 from orchestration.report.markup import literal
@@ -56,7 +61,16 @@ from orchestration.text import exact
 
 EXAMPLE: Final = f"p99<80ms and {LOSS_EVENTS}<0.1"
 MEASURED: Final = Measured(
-    (*OF_TRIALS.quantities, *DOWNTIMES, LOST, LOSS_EVENTS, FURTHER_LOSSES),
+    (
+        *OF_TRIALS.quantities,
+        *DOWNTIMES,
+        LOST,
+        LOST_SPAN,
+        LOSS_EVENTS,
+        FURTHER_LOSSES,
+        APP_ERRORS,
+        *WRITE_QUANTITIES,
+    ),
     EXAMPLE,
     is_of_trials=True,
 )
@@ -65,6 +79,7 @@ MEASURED: Final = Measured(
 MIN_CHAOS_FAILOVERS: Final = 9
 LOST_IN_DRILL: Final = "a drill lost acknowledged writes"
 BELOW_MAJORITY: Final = "less than a majority, so an election can roll such writes back"
+_LOSSES: Final = (LOST, LOST_SPAN, APP_LOST)
 _ANSWERS: Final[Mapping[str, Answer]] = {
     "passed": MET,
     "breached": MISSED,
@@ -90,7 +105,7 @@ def tested_evidence(quantity: str, option: Option, advice: Advice) -> Evidence |
     if quantity == RATE:
         same_cost = option_with_same_cost(option, advice)
         return same_cost.evidence(quantity) if same_cost else None
-    return option.evidence(quantity)
+    return lost_span(option.observations) if quantity == LOST_SPAN else option.evidence(quantity)
 
 
 def check_requirements(
@@ -117,6 +132,14 @@ def check_requirements(
         sustains=rate.answer if rate else None,
         lacks_only_failovers=bool(unmet) and all(check.lacks_failovers for check in unmet),
     )
+
+
+def check_rate(
+    rate_per_s: float, option: Option, advice: Advice, coverage: Coverage, reasons: Reasons
+) -> tuple[Answer, str]:
+    """Return whether k sustains a rate, even if that is no requirement, and the reason."""
+    check = _Checker(option, advice, coverage, reasons).answer(Threshold(RATE, ">=", rate_per_s))
+    return check.answer, check.why
 
 
 class _Checker:
@@ -224,20 +247,38 @@ class _Checker:
         return _Check(MET)
 
     def check(self, requirement: Threshold) -> _Check:
+        check = self.answer(requirement)
+        return _Check(check.answer, f"{literal(requirement.text)}: {check.why}")
+
+    def answer(self, requirement: Threshold) -> _Check:
         if requirement.is_of_trials and requirement.quantity != RATE:
             figures = self._facts.tested_for(requirement) or [Tested(requirement.text)]
             checks = [self._compare_figure(requirement, tested) for tested in figures]
             check = min(checks, key=lambda check: (MISSED, UNKNOWN, MET).index(check.answer))
         else:
-            check = self._compare_load(requirement) or self._compare(requirement)
+            check = (
+                self._compare_load(requirement)
+                or self._compare_with_quorums(requirement)
+                or self._compare(requirement)
+            )
         if requirement.is_of_trials and check.answer == MISSED and self._facts.is_cost_too_high:
             # The cost of the fastest k followers is a lower bound, and can still rule k out.
             fastest = replace(self._option, candidates=self._option.k)
             at_best = _Checker(fastest, self._advice, self._coverage, self._reasons)
-            if (missed := at_best.check(requirement)).answer == MISSED:
+            if (missed := at_best.answer(requirement)).answer == MISSED:
                 return missed
             check = _Check(UNKNOWN, how_to_price_list(self._option))
-        return _Check(check.answer, f"{literal(requirement.text)}: {check.why}")
+        return check
+
+    def _compare_with_quorums(self, requirement: Threshold) -> _Check | None:
+        """No run can clear the application's writes at k=0, so it must not keep the result open."""
+        if self._option.quorum != 0 or requirement.quantity not in WRITE_QUANTITIES:
+            return None
+        for other in self._advice.options_of(self._option.engine):
+            found = other.evidence(requirement.quantity) if other.k else None
+            if found and compare_with_limit(found.interval, requirement.is_met_by) == "breached":
+                return _Check(MISSED, f"it was missed even at k={other.k}")
+        return None
 
     def _compare_load(self, requirement: Threshold) -> _Check | None:
         """Test a rate against the sweep. A search knows more, unless the sweep was overloaded."""
@@ -296,10 +337,10 @@ class _Checker:
             answer = MET if requirement.is_met_by(math.inf) else MISSED
             return _Check(answer, "writes did not resume without an operator")
         answer = _ANSWERS[compare_with_limit(evidence.interval, requirement.is_met_by)]
-        is_about_loss = quantity in {LOST, LOSS_EVENTS}
+        is_about_loss = quantity in {*_LOSSES, LOSS_EVENTS}
         if is_about_loss and answer == MET and self._facts.has_lost_after_failover:
             return _Check(UNKNOWN, "a failover ended this k, and the next one lost writes")
-        if quantity == LOST and answer == MET and evidence.interval.least == 0:
+        if quantity in _LOSSES and answer == MET and evidence.interval.least == 0:
             return self.check_data_loss()  # seeing no loss is not enough
         clauses = [self._reasons.describe(quantity, evidence)]
         if answer == MET and (delay := self._longer_delay(requirement)):

@@ -1,16 +1,23 @@
 """Joins the latency, data loss and throughput of each write quorum into the advice; pure."""
 
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import zones_of_nodes
-from orchestration.commands.advise import existing, in_force, limits, observing, rehearsals
+from orchestration.commands.advise import (
+    application,
+    existing,
+    in_force,
+    limits,
+    observing,
+    rehearsals,
+)
 from orchestration.commands.advise.cost import main_cost
-from orchestration.commands.advise.evidence import LOSS_EVENTS, evidence_of
+from orchestration.commands.advise.evidence import LOSS_EVENTS, Observation, evidence_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
 from orchestration.commands.advise.joining import (
     FREE_BETWEEN_ENGINES,
@@ -155,6 +162,11 @@ class _Advisor:
             command = existing.drill_command(subject, url)
             advice.existing[engine] = replace(self._cluster, drill_command=command)
         advice.warnings.extend([*self._cost_remedies(next_runs), *self._untested_rate()])
+        if (subject.application or subject.own_rehearsals) and not subject.hidden:
+            own = replace(advice, options=options)
+            k = application.quorum_in_question(own)
+            option = next((each for each in options if each.k == k), None) or self._option(k)
+            advice.answers[engine] = application.answers(option, own, next_runs)
 
     def _untested_rate(self) -> list[str]:
         """A synthetic load decides nothing about the user's rate, unless it is that of a search."""
@@ -211,9 +223,9 @@ class _Advisor:
         others += [drill.manifest for drill in subject.drills]
         commands = [(run.manifest.run, _command_of(run)) for run in _benchmarks(subject)]
         commands += [(run.run, run.command) for run in others]
+        commands += [(run.run, run.command) for run in subject.rehearsals]
         advice.runs.extend(name for name, _ in commands)
         if subject.rehearsals:
-            advice.runs.extend(run.run for run in subject.rehearsals)
             advice.rehearsed[subject.engine] = [*rehearsals.rehearsed_faults(subject.rehearsals)]
         advice.warnings.extend(rehearsals.warnings(subject.standing_rehearsals))
         if unpassed := [*rehearsals.unpassed(subject.standing_rehearsals)]:
@@ -306,6 +318,17 @@ class _Advisor:
                 quorums.add(majority_quorum(self._followers) if needs_majority else 1)
         return sorted(quorums)
 
+    def _rehearsed(self) -> Iterator[Observation]:
+        subject = self._subject
+        # A rehearsal does not try to make the database lose writes. So it replaces neither a drill
+        # of the user's cluster nor a k of a chaos run, and "no loss seen" must be true of all writes.
+        has_lost = any(result.app_lost for run in subject.own_rehearsals for result in run.faults)
+        can_show_no_loss = not (self._cluster or subject.chaos or has_lost)
+        for run in subject.rehearsals:
+            yield from observing.of_rehearsal(run)
+        for run in subject.own_rehearsals:
+            yield from observing.of_own_rehearsal(run, can_show_no_loss=can_show_no_loss)
+
     def _option(self, k: int) -> Option:
         subject, conditions = self._subject, self._advice.conditions
         latency, wait = self._latencies.get(k), self._waits.get(k)
@@ -333,12 +356,8 @@ class _Advisor:
             observations += [
                 delay for delay in self._cluster.delays if delay.subject == self._cluster.url
             ]
-        for rehearsal in () if hidden else subject.rehearsals:
-            observations += [
-                observation
-                for observation in observing.of_rehearsal(rehearsal)
-                if observation.k == k
-            ]
+        if not hidden:
+            observations += [each for each in self._rehearsed() if each.k == k]
         load, loaded_ms, search, tested = None, {}, None, []
         if subject.sweep and latency:
             rate = conditions.writes_per_s or 0.0

@@ -91,9 +91,10 @@ class Subject:
 
     Attributes:
         chaos: each has only the outcomes that are used, so that no two have the same k.
-        rehearsals: likewise, each has only the faults that no newer one has decided.
+        rehearsals: likewise, each has only the faults that no newer one has decided at its k.
         standing_rehearsals: every rehearsal, used or not, without the faults that a newer one has
             decided at the same k and with the same locustfile. The memo reports their bad news.
+        own_rehearsals: those of them that ran the memo's application. Only they can support a k.
         history: every run on the existing cluster, used or not.
         unused_estimate: the engine's newest estimate, if a sweep gives the cost.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
@@ -106,6 +107,7 @@ class Subject:
     drills: list[Drill] = field(default_factory=list)
     rehearsals: list[RehearsalSummary] = field(default_factory=list)
     standing_rehearsals: list[RehearsalSummary] = field(default_factory=list)
+    own_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     history: list[Origin] = field(default_factory=list)
     unused_estimate: EstimateRun | None = None
     warnings: list[str] = field(default_factory=list)
@@ -114,6 +116,13 @@ class Subject:
     @property
     def sweep(self) -> Run | None:
         return self.cost if isinstance(self.cost, Run) else None
+
+    @property
+    def application(self) -> CustomWorkload | None:
+        """The workload of the sweep, or else of the search, if it went through an application."""
+        run = self.sweep or (self.search.run if self.search else None)
+        custom = run.manifest.custom if run else None
+        return custom if custom and custom.kind == "locust" and not custom.loads_leader else None
 
     @property
     def hidden(self) -> HiddenQuorum | None:
@@ -164,6 +173,11 @@ class _Selector:
             self._add_chaos(subject)
             self._add_rehearsals(subject)
             subject.standing_rehearsals = _standing([*self._of(subject, RehearsalSummary).values()])
+            subject.own_rehearsals = [
+                run
+                for run in subject.standing_rehearsals
+                if _is_own(run, subject, is_named=self._is_named)
+            ]
             self._report_skipped_losses(subject)
         advised = {subject.engine for subject in subjects}
         for path, origin in self._origins.items():
@@ -332,7 +346,12 @@ class _Selector:
     def _add_rehearsals(self, subject: Subject) -> None:
         """A newer result replaces an older one, which is usually from before a fix."""
         for path, run in self._of(subject, RehearsalSummary).items():
-            decided = {result.fault for newer in subject.rehearsals for result in newer.faults}
+            decided = {
+                result.fault
+                for newer in subject.rehearsals
+                if newer.k == run.k
+                for result in newer.faults
+            }
             faults = [
                 result
                 for result in run.faults
@@ -531,11 +550,21 @@ def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
 
 def _why_other_application(run: RehearsalSummary, subject: Subject) -> Obstacle | None:
     workloads = [drill.manifest.plan.workload for drill in subject.drills]
-    if subject.sweep:
-        workloads.append(subject.sweep.manifest.custom)
+    workloads.append(subject.sweep.manifest.custom if subject.sweep else subject.application)
     if any(_is_same_locustfile(workload, run.workload) for workload in filter(None, workloads)):
         return None
     return Obstacle(Why.OTHER_CLUSTER, "neither the sweep nor a drill used its locustfile")
+
+
+def _is_own(run: RehearsalSummary, subject: Subject, *, is_named: bool) -> bool:
+    """Whether a rehearsal ran the application whose cost the memo states, if it states one."""
+    measured = subject.application
+    if measured is None:
+        return is_named or not _why_other_application(run, subject)
+    has_same_file = _is_same_locustfile(measured, run.workload)
+    if not measured.app:
+        return has_same_file
+    return measured.app == run.app and (has_same_file or is_named)
 
 
 def _is_same_locustfile(first: CustomWorkload, second: CustomWorkload) -> bool:

@@ -302,6 +302,13 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         return evidence_of(self.drilled, LOST) is not None
 
     @property
+    def is_rehearsed(self) -> bool:
+        """Whether a rehearsal has taken the application through a failover at this k."""
+        return any(
+            each.source is Source.REHEARSAL and each.supports_k for each in self.observations
+        )
+
+    @property
     def chaos_losses(self) -> Observation | None:
         """What a chaos run lost at this k; None unless it had a failover."""
         for observation in of_quantity(self.observations, LOST):
@@ -328,6 +335,10 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     def is_tested(self) -> bool:
         """Whether any run, also a local one, has shown if this k loses data."""
         return self.evidence(LOST) is not None
+
+    @property
+    def is_tested_beyond_rehearsals(self) -> bool:
+        return self.is_drilled or self.chaos_losses is not None
 
     @property
     def answer(self) -> Answer:
@@ -358,6 +369,69 @@ class OwnWorkload(msgspec.Struct, frozen=True):
         return f"{plural(self.noun if self.requests_per_task is None else 'task')}/s"
 
 
+class CostAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """What k costs the application.
+
+    Attributes:
+        text: the memo's line.
+        added_ms: the added latency in that line; None if it is inconclusive.
+    """
+
+    text: str
+    added_ms: Figure | None
+
+
+class LoadAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether the application carries its load.
+
+    Attributes:
+        answer: ``met`` for yes, and ``missed`` for no.
+        text: the memo's line.
+        rate: the rate that was tested: the user's, or else the fixed rate of the sweep.
+        why: the reason if that rate was not met.
+    """
+
+    answer: Answer = UNKNOWN
+    text: str
+    rate: float | None = None
+    why: str = ""
+
+
+class FailoverAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether the application survives a failover.
+
+    Attributes:
+        answer: ``met`` for yes, and ``missed`` for no.
+        text: the memo's line.
+        recovered, failed, inconclusive, not_rehearsed: the engine's faults, by their result in the
+            application's rehearsals at this k.
+        checked_writes: how many of its acknowledged writes those rehearsals searched for. If it is
+            0, a yes covers only the recovery.
+    """
+
+    answer: Answer = UNKNOWN
+    text: str = ""
+    recovered: list[Fault]
+    failed: list[Fault]
+    inconclusive: list[Fault]
+    not_rehearsed: list[Fault]
+    checked_writes: int
+
+
+class Answers(msgspec.Struct, frozen=True, kw_only=True):
+    """The three answers with which an application's memo begins.
+
+    Attributes:
+        k: the write quorum that they apply to. It is above 0, and need not be recommended.
+        cost, load, failover: the answers.
+    """
+
+    k: int
+    cost: CostAnswer
+    load: LoadAnswer
+    failover: FailoverAnswer
+
+
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
     """The results; written as ``advice.json``.
 
@@ -386,6 +460,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
         skipped_losses: by engine, the skipped runs that lost writes and may be of this cluster.
         unpassed_rehearsals: by engine, the rehearsals that the headline warns of, including skipped
             ones.
+        answers: by engine, the three answers if the runs measured an application.
     """
 
     schema: int = 1
@@ -411,6 +486,11 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     provisional: dict[str, int] = {}
     skipped_losses: dict[str, list[str]] = {}
     unpassed_rehearsals: dict[str, list[UnpassedRehearsal]] = {}
+    answers: dict[str, Answers] = {}
+
+    def answers_on(self, option: Option) -> Answers | None:
+        answers = self.answers.get(option.engine)
+        return answers if answers and answers.k == option.k else None
 
     def options_of(self, engine: str) -> list[Option]:
         return [option for option in self.options if option.engine == engine]

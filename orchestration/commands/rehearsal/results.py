@@ -58,6 +58,7 @@ def summarise(run: RehearsalRun) -> RehearsalSummary:
         users=plan.users,
         fault_s=plan.fault_s,
         faults=faults,
+        command=manifest.command,
     )
 
 

@@ -154,6 +154,7 @@ class RehearsalSummary(msgspec.Struct, frozen=True, kw_only=True):
         engine, followers, k: of the local cluster.
         app, workload, users, fault_s: as in the manifest's ``plan``.
         faults: one per planned fault.
+        command: as in the manifest.
     """
 
     schema: int = SCHEMA
@@ -170,6 +171,7 @@ class RehearsalSummary(msgspec.Struct, frozen=True, kw_only=True):
     users: int
     fault_s: float
     faults: list[FaultResult]
+    command: list[str] = []
 
     def of(self, fault: Fault) -> FaultResult | None:
         return next((result for result in self.faults if result.fault == fault), None)

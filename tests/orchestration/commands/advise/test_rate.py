@@ -115,7 +115,7 @@ def test_each_rate_is_decided_by_the_sweep_that_reaches_it(reports, advise):
     overloaded(reports, 20)
     codes = [advise(f"--writes-per-s={rate}")[0] for rate in (5, 10, 15, 20, 30)]
     assert codes == [0, 0, ExitCode.UNKNOWN, ExitCode.BREACHED, ExitCode.BREACHED]
-    assert "is taken as 10 tasks/s (about 20.0 requests/s)" in advise("--writes-per-s=10")[1]
+    assert "Yes, at your 10 tasks/s (about 20.0 requests/s," in advise("--writes-per-s=10")[1]
 
 
 @pytest.mark.parametrize("custom", [simulated_custom.LOCUSTFILE, simulated_custom.SQL])

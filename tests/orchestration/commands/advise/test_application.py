@@ -1,0 +1,191 @@
+"""The three answers with which an application's memo begins, and the limits of rehearsals."""
+
+import copy
+import zipfile
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from orchestration import shell
+from orchestration.commands.advise.decision import Status, decide
+from orchestration.commands.rehearsal.records import CheckedWrites
+from orchestration.commands.rehearsal.results import read as read_rehearsal
+from orchestration.errors import ExitCode
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
+from tests.orchestration.commands.advise.test_rehearsals import (
+    BREACHED,
+    CRASH,
+    NO_QUORUM,
+    OTHER_WORKLOAD,
+    STUCK,
+    advice_on,
+    advice_on_runs,
+    rehearsal_of,
+)
+from tests.orchestration.engines.runbooks.memos import memo_of
+from tests.orchestration.report import simulated_custom
+
+QUESTIONS = ["Cost", "Carries the load", "Survives a failover"]
+SHOP = simulated_custom.LOCUSTFILE | {"app": "./shop"}
+ORDERS = CheckedWrites(request="POST /cart", acknowledged=48, met_fault=5, lost=0, duplicates=0)
+STORED = replace(CRASH, writes=[ORDERS], app_lost=0, app_duplicates=0)
+DOUBLED = replace(STORED, writes=[replace(ORDERS, duplicates=3)], app_duplicates=3)
+NOT_RETRIED = replace(STORED, untested_retries=[ORDERS.request], app_duplicates=None)
+UNCLEAR = replace(STORED, outcome="inconclusive")
+
+
+@pytest.fixture(scope="module")
+def sweep(tmp_path_factory):
+    reports = Reports(tmp_path_factory.mktemp("reports"))
+    run = read_run(reports.root / scheduled(reports, 20, custom=SHOP))
+    run.rows[:] = [row for row in run.rows if row.k < 2]
+    return run
+
+
+def survival(advice):
+    return advice.answers["postgres"].failover
+
+
+def test_memo_says_yes_and_nothing_contradicts_it(sweep):
+    advice = advice_on(sweep, [STORED, replace(STORED, fault="no-quorum")])
+    memo = memo_of(advice)
+    assert [*memo.results][:3] == QUESTIONS
+    assert memo.results["Carries the load"].startswith("Yes, at the sweep's 20 tasks/s")
+    assert memo.results["Survives a failover"] == (
+        "Yes. In a local rehearsal, it recovered from crash and no-quorum. Checked writes: all 96 "
+        "stored. Not rehearsed: read-only, dead-host and one-standby."
+    )
+    assert survival(advice).checked_writes == 96
+    assert decide(advice).status is not Status.UNTESTED
+    assert "were not tested" not in memo.answer
+    assert "quorumeter drill" in memo.answer
+
+
+@pytest.mark.parametrize(
+    ("newest_first", "expected", "words"),
+    [
+        ([], "unknown", "`quorumeter rehearse --engine postgres -f "),
+        ([[CRASH]], "met", "Yes, but its writes were not checked."),
+        ([[NOT_RETRIED]], "met", "48 found; retries not tested"),
+        ([[STORED, NO_QUORUM]], "met", "others not checked"),
+        ([[NO_QUORUM]], "unknown", "Not rehearsed: crash"),
+        ([[UNCLEAR]], "unknown", "quorumeter rehearse"),
+        ([[UNCLEAR], [STORED]], "unknown", "had no clear result in crash"),
+        ([[STUCK, NO_QUORUM]], "missed", "failed in crash, and recovered from no-quorum"),
+        ([[DOUBLED]], "missed", "failed in crash"),
+        ([[replace(STORED, requirements=[BREACHED])]], "missed", "failed in crash"),
+        ([[STORED], [DOUBLED]], "met", "all 48 stored"),
+        ([[STUCK], [STORED]], "missed", "failed in crash."),
+        ([[UNCLEAR], [STUCK]], "missed", "failed in crash."),
+        ([[STORED], [replace(STORED, lost=2)]], "missed", "failed in crash."),
+    ],
+)
+def test_survival_is_what_the_rehearsals_observed(sweep, newest_first, expected, words):
+    failover = survival(advice_on(sweep, *newest_first))
+    assert failover.answer == expected
+    assert words in failover.text
+
+
+@pytest.mark.parametrize(
+    "other", [{"k": 2}, {"k": 0}, {"app": "./x"}, {"workload": OTHER_WORKLOAD}]
+)
+def test_pass_under_other_conditions_decides_nothing(sweep, other):
+    run = replace(rehearsal_of(0, [STORED], sweep.manifest.custom), **other)
+    advice = advice_on_runs(sweep, [run], "app_lost=0")
+    assert survival(advice).answer == "unknown"
+    assert not advice.chosen
+
+
+def test_newer_rehearsal_at_another_k_does_not_replace_a_pass(sweep):
+    older = rehearsal_of(1, [STORED], sweep.manifest.custom)
+    advice = advice_on_runs(sweep, [replace(older, run="rehearsal/2", k=2), older])
+    assert survival(advice).answer == "met"
+    assert older.run in advice.runs
+
+
+@pytest.mark.parametrize(
+    ("result", "limit", "exit_code"),
+    [
+        (STORED, "app_lost=0 and app_duplicates=0", ExitCode.OK),
+        (DOUBLED, "app_duplicates=0", ExitCode.BREACHED),
+        (DOUBLED, "app_duplicates<4", ExitCode.OK),
+        (NOT_RETRIED, "app_duplicates=0", ExitCode.UNKNOWN),
+        (CRASH, "app_lost=0", ExitCode.UNKNOWN),
+        (UNCLEAR, "app_lost=0", ExitCode.UNKNOWN),
+        (replace(STORED, fault="no-quorum"), "app_lost=0", ExitCode.UNKNOWN),
+        (STORED, "app_downtime<1m", ExitCode.UNKNOWN),
+        (STORED, "app_errors<1000", ExitCode.UNKNOWN),
+    ],
+)
+def test_limits_of_rehearse(sweep, result, limit, exit_code):
+    advice = advice_on(sweep, [result], require=limit)
+    assert decide(advice).exit_code is exit_code
+    assert advice.chosen.get("postgres") != 0
+
+
+def test_stored_rehearsal_decides_data_loss_and_can_be_repeated(sweep, tmp_path):
+    with zipfile.ZipFile(Path(__file__).parents[3] / "compat/f8e61800/rehearsal.zip") as archive:
+        archive.extractall(tmp_path)
+    run = read_rehearsal(next(tmp_path.rglob("manifest.json")).parent)
+    run = replace(run, app="./shop", workload=sweep.manifest.custom)
+    advice = advice_on_runs(sweep, [run], "lost=0 and rpo<1s")
+    assert advice.chosen == {"postgres": 1}
+    assert shell.join(run.command) in memo_of(advice)["How to repeat"]
+    assert "--app" in run.command
+
+
+@pytest.mark.parametrize(("limit", "expected"), [("rpo<1s", "missed"), ("rpo<9s", "met")])
+def test_rpo_is_the_span_that_a_drill_lost(reports, answer, limit, expected):
+    reports.drill(0, lost_s=2)
+    assert answer("--require", limit).advice["options"][0]["answers"] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("behind", "option", "expected", "said_once"),
+    [
+        ({1: BACKLOG}, "--require=mean<1ms", "missed", "the sweep at 20 tasks/s"),
+        ({}, "--writes-per-s=30", "unknown", "--rate 30"),
+        ({}, "--require=mean<1s", "met", "the sweep's 20 tasks/s"),
+    ],
+)
+def test_answers_are_on_k_1_if_no_quorum_is_recommended(
+    reports, answer, behind, option, expected, said_once
+):
+    scheduled(reports, 20, behind)
+    result = answer(option)
+    assert [*result.memo.results][:3] == [f"{question} at k=1" for question in QUESTIONS]
+    assert result.advice["answers"]["postgres"]["load"]["answer"] == expected
+    assert result.memo.answer.count(said_once) == 1
+
+
+def test_users_rate_is_stated_once(reports, answer):
+    scheduled(reports, 20)
+    assert answer("--writes-per-s=15").memo.answer.count("15 tasks/s") == 1
+
+
+def test_closed_loop_does_not_show_that_a_load_is_carried(reports, answer):
+    reports.sweep(row={"offered_rate": 6.3, "achieved_rate": 6.3})
+    line = answer().memo.results["Carries the load"]
+    assert line.startswith("Not known.")
+    assert "6.30 requests/s" in line
+
+
+def test_drill_without_the_application_can_only_say_no(reports, answer):
+    reports.sweep()
+    for lost_s, expected in ((0, "unknown"), (2, "missed")):
+        reports.drill(1, lost_s=lost_s)
+        assert answer().advice["answers"]["postgres"]["failover"]["answer"] == expected
+
+
+def test_rehearsal_is_suggested_with_the_scenario_of_the_sweep(sweep):
+    run = copy.deepcopy(sweep)
+    run.manifest.command[:] = ["quorumeter", "sweep", "--scenario", "shop.toml"]
+    assert "`quorumeter rehearse --scenario shop.toml --k 1`" in survival(advice_on(run)).text
+
+
+def test_workload_in_sql_is_no_application(reports, answer):
+    reports.sweep(simulated_custom.SQL)
+    assert answer().advice["answers"] == {}
