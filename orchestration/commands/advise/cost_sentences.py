@@ -29,9 +29,6 @@ from orchestration.text import estimated, exact, latency_decimals, ms, shortened
 UNKNOWN_COST: Final = (
     "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
 )
-_OVERLOADED: Final = (
-    "Not known, because latency keeps growing in an overload. Use a lower `--rate`."
-)
 
 
 def cost(option: Option, advice: Advice) -> Iterator[str]:
@@ -48,8 +45,7 @@ def cost(option: Option, advice: Advice) -> Iterator[str]:
         yield from _todays_cost(option, advice)
         yield from _slower_commits(same_cost, added, advice)
     else:
-        is_overloaded = same_cost and main_cost(same_cost, advice).is_overloaded
-        yield _OVERLOADED if is_overloaded else UNKNOWN_COST
+        yield _inconclusive_cost(same_cost, advice) if same_cost else UNKNOWN_COST
         mean = facts_of(option, advice).latencies.get("mean")
         if same_cost and same_cost.load and mean:
             rate = load.load_in_words(same_cost, advice.workloads)
@@ -63,6 +59,20 @@ def cost(option: Option, advice: Advice) -> Iterator[str]:
             "untested": f"{percent} in a single trial",
         }
         yield f"Throughput {unclear.get(effect_of(change.ci95), percent)}."
+
+
+def _inconclusive_cost(measured: Option, advice: Advice) -> str:
+    """In an overload, the mean only shows how long the trial was."""
+    if measured.latency is None or measured.latency.status != "saturated":
+        return UNKNOWN_COST
+    name = advice.requests.get(measured.engine, "")
+    request = measured.latency.operations.get(name)
+    if request is None or (added_ms := request.unqueued_cost_ms or 0.0) <= 0:
+        return "Not known, because latency keeps growing in an overload. Use a lower `--rate`."
+    return (
+        f"{code(shortened(name))} {ms(added_ms, sign=True)} in its fastest response. The others "
+        "waited in a growing queue, so an average requires a lower `--rate`."
+    )
 
 
 def _is_kept(option: Option, advice: Advice) -> bool:
