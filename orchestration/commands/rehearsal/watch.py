@@ -129,9 +129,9 @@ class Watch:
         if not (kinds := recurring_kinds(self.run)):
             return {}
         address = self.deployment.address
-        transaction_end = find(self.run.manifest.plan.engine).transaction_end
+        engine = find(self.run.manifest.plan.engine)
         with self.load.announcing_values() as new_values:
-            commits = Commits(new_values, self.deployment.servers.end_of_log, transaction_end)
+            commits = Commits(new_values, self.deployment.servers.end_of_log, engine)
             address.cut_commits(commits)
             try:
                 return interrupt_commits(

@@ -194,6 +194,8 @@ class Engine:
             first group matches if the client cancels that instead.
         transaction_end: a regular expression for a response that ends a transaction. Its first
             group matches if that did not commit. Empty if the log has only committed writes.
+        inserted_rows: a regular expression for a response that reports new rows. Empty if the log
+            shows every row uncompressed. It requires ``transaction_end``.
         has_online_demotion: whether a leader can become read-only and keep its connections.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
             values (empty if any is permitted); None if the engine's client checks them itself.
@@ -272,6 +274,7 @@ class Engine:
     has_sql: bool = False
     serves_http_users: bool = False
     transaction_end: bytes = b""
+    inserted_rows: bytes = b""
     has_online_demotion: bool = False
     read_only_remedy: str = "Discard a connection after a read-only error."
     dead_host_settings: str = "a deadline that closes the connection without canceling the query"

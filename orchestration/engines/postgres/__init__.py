@@ -181,6 +181,7 @@ POSTGRES: Final = Postgres(
     subscription=rb"(?is)(?:Q\0\0..|\0|;)\s*(un)?listen\s+(?:[\w*]+|\"[^\"]+\")\s*(?=[;\0])",
     # ReadyForQuery with the status "idle". Two zeros before it are the end of an error.
     transaction_end=rb"(ROLLBACK\0|\0\0)?Z\0\0\0\x05I\Z",
+    inserted_rows=rb"(?s)C\0\0\0.(?:INSERT 0|COPY|MERGE) [1-9]",
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
         too_few="commits block, unless a manager such as Patroni lowers k",

@@ -19,11 +19,18 @@ from orchestration.system.network import HOST
 
 SECRET = "password-of-the-test"
 INSERT, LOOK = "INSERT INTO notes VALUES (%s)", "SELECT 1 FROM notes WHERE note = %s"
+INSERT_LONG = "INSERT INTO notes VALUES (concat(lower(%s), repeat(' tea', 900)))"
+STORE_LONG = "SELECT store(%s) AS long_note"
 # The last statement of each is the first to commit the value.
 SCRIPTS = [
     ["SELECT 1", LOOK, "INSERT INTO notes VALUES ('another')", INSERT],
     ["BEGIN", LOOK, "COMMIT", "BEGIN", INSERT, LOOK, "SELECT 1", "COMMIT"],
     ["SELECT store(%s)"],
+    # PostgreSQL compresses these rows, so its log does not show the value.
+    [LOOK, INSERT_LONG],
+    ["BEGIN", INSERT_LONG, LOOK, "COMMIT"],
+    ["BEGIN", INSERT_LONG, "ROLLBACK", LOOK, STORE_LONG],
+    ["BEGIN", LOOK, STORE_LONG, "COMMIT"],
 ]
 ON_POSTGRES = (
     "CREATE FUNCTION store(text) RETURNS void AS 'INSERT INTO notes VALUES ($1)' LANGUAGE sql"
@@ -62,11 +69,12 @@ def test_only_the_commit_of_a_value_is_found(engine, require_server, tmp_path):
         def finds(script, value):
             """Yield the number of commits after each statement."""
             sent = iter([("POST /notes", value)])
-            commits = Commits(lambda: sent, cluster.end_of_log, cluster.engine.transaction_end)
+            commits = Commits(lambda: sent, cluster.end_of_log, cluster.engine)
             address.cut_commits(commits)
             for statement in script:
+                note = value + " tea" * 900 if statement == STORE_LONG else value
                 with suppress(psycopg.DataError):
-                    cursor.execute(statement, [value] * statement.count("%s"))
+                    cursor.execute(statement, [note] * statement.count("%s"))
                 # On PostgreSQL, this also flushes the log of the open transaction.
                 other.execute("INSERT INTO notes VALUES ('other')")
                 yield commits.counts[value]
