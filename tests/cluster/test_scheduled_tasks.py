@@ -134,6 +134,13 @@ class Customer(FastHttpUser):
 """
 
 
+def test_a_trial_has_each_task_in_proportion_to_its_weight_but_in_random_order(run, server):
+    run(READ_MOSTLY.replace("/hot", "/write"), 100, 2, arrivals="poisson")
+    assert server.counts == {"/read": 160, "/write": 40}
+    order = "".join(path[1] for path, _ in server.log)
+    assert "r" * 9 in order
+
+
 def test_an_overload_of_one_request_is_a_result_and_leaves_no_queue(sweep, server):
     """The row takes 10 writes per second, and gets 20."""
     options = ("--rate=100", "--duration=4", "--warmup=0", "--users=200")

@@ -16,6 +16,7 @@ from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import SUPERSEDED, Obstacle, Subject, Why, select
 from orchestration.commands.advise.stored import AnyRun, origin_of, read_all, read_named
 from orchestration.commands.advise.summary import Conditions
+from orchestration.config.rehearsal import WRITE_QUANTITIES
 from orchestration.config.request import SweepRequest
 from orchestration.config.requirements import APPLICATION_QUANTITIES, not_overridden
 from orchestration.errors import ExitCode, UsageError
@@ -97,12 +98,13 @@ def _is_foreign(stored: AnyRun, scenario: SweepRequest) -> bool:
 def _with_limits(
     conditions: Conditions, scenario: SweepRequest, subjects: Sequence[Subject]
 ) -> Conditions:
-    """Add the scenario's limits, except for those that only a rehearsal has measured.
+    """Add the scenario's limits, except for those that a rehearsal has tested in place of a drill.
 
-    The memo reports a rehearsal's breaches. As requirements, its limits would ask for a drill.
+    The memo reports a rehearsal's breaches. As requirements, these limits would ask for a drill.
     """
     faults = [fault for each in subjects for used in each.rehearsals for fault in used.faults]
     rehearsed = {test.text for fault in faults for test in fault.requirements}
+    rehearsed -= {each.text for each in scenario.all_limits if each.quantity in WRITE_QUANTITIES}
     taken, unchecked = [], []
     in_file = not_overridden(scenario.all_limits, conditions.requirements)
     for limit in in_file:

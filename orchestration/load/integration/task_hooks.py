@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 # Hundreds of logins at once would overload many applications, and some would fail.
 LOGINS_AT_ONCE: Final = 10
+# Shuffling more tasks would hold up the event loop for over a millisecond.
+MOST_CARDS: Final = 2_000
 
 
 def why_unschedulable(classes: Collection[type[User]]) -> str:
@@ -87,6 +90,11 @@ class ScheduledUsers(NewUsers):
         super().__init__(plan, share, head_start)
         self.schedule = TaskSchedule(plan, share)
         self._logins = Semaphore(LOGINS_AT_ONCE)
+        self._random = plan.random("tasks", share.index)
+        self._decks: dict[type[User], list[Any]] = {}
+        self._deck_size = min(
+            math.ceil(plan.rate_per_s * plan.duration_s / share.count), MOST_CARDS
+        )
 
     @property
     def must_prepare(self) -> bool:
@@ -128,14 +136,33 @@ class ScheduledUsers(NewUsers):
                 _close_connections(life.user)
 
     def _run_measured(self, life: Life, tasks: TaskSet) -> None:
-        pooled, task = self.schedule.users[gevent.getcurrent()], tasks._task_queue[0]
+        pooled = self.schedule.users[gevent.getcurrent()]
         life.user._state = LOCUST_STATE_WAITING  # Locust stops such a user at once
-        self.schedule.begin_task(pooled, getattr(task, "__code__", None) or type(task).__name__)
+        self.schedule.begin_task(pooled)
         life.user._state = LOCUST_STATE_RUNNING
+        if tasks is life.user._taskset_instance and time.monotonic() >= self._window_start_s:
+            tasks._task_queue[0] = self._deal(life.user) or tasks._task_queue[0]
+        task = tasks._task_queue[0]
+        pooled.task = getattr(task, "__code__", None) or type(task).__name__
         try:
             super()._run_measured(life, tasks)
         finally:
             pooled.end_task()
+
+    def _deal(self, user: User) -> Any:
+        """Return a random task, such that the whole trial has each in proportion to its weight.
+
+        By chance, a short trial could have a quarter fewer writes. The deck lasts for the trial,
+        because a smaller one would also even out the bursts.
+        """
+        if "tasks" in vars(user):  # it has changed its own weights
+            return None
+        deck = self._decks.setdefault(type(user), [])
+        if not deck and (choices := [task for task in user.tasks if not isinstance(task, type)]):
+            size, offset = self._deck_size, self._random.random()
+            deck += [choices[int((card + offset) / size * len(choices))] for card in range(size)]
+            self._random.shuffle(deck)
+        return deck.pop() if deck else None
 
     def _wait(self, tasks: TaskSet) -> None:
         """The schedule replaces the pause after a task, but no other."""

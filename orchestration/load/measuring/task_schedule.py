@@ -172,8 +172,8 @@ class TaskSchedule:
         user = self.users[getcurrent()] = PooledUser(pool, self._random.random(), reserve)
         return user
 
-    def begin_task(self, user: PooledUser, task: Hashable) -> None:
-        """Block the calling user until its next task is due."""
+    def begin_task(self, user: PooledUser) -> None:
+        """Block the calling user until its next task is due. It must then set its `task`."""
         pool = user.pool
         if pool.waiting:
             self._drop_stale(pool, now_ns())
@@ -185,7 +185,7 @@ class TaskSchedule:
             due_ns = user.waiter.get()
             user.waiter.clear()
             start_ns = noticed_ns = now_ns()
-        user.task, user.due_ns, user.start_ns = task, due_ns, start_ns
+        user.due_ns, user.start_ns = due_ns, start_ns
         user.wait_ns, user.lag_ns = max(start_ns - due_ns, 0), max(noticed_ns - due_ns, 0)
         user.requests = user.requests_ns = 0
         user.owes_pause, user.is_first = False, pool.started < FIRST_TASKS
