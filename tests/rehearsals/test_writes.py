@@ -6,6 +6,10 @@ from orchestration.config.rehearsal import ENGINES
 from tests.cluster.drill.rehearsing import LOCUSTFILE, MOSTLY_READS, SCHEMA, Rehearsal
 
 ONLY_WRITES = LOCUSTFILE.replace('self.client.get("/stock")', "")
+STAGES_SCHEMA = """
+CREATE TABLE orders (note text, at timestamptz DEFAULT now());
+CREATE TABLE jobs (note text, stage int, at timestamptz DEFAULT now());
+"""
 AUDIT_TABLE = """
 CREATE TABLE audit (entry jsonb);
 CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -64,6 +68,20 @@ def test_audit_table_queue_and_replaced_workers_cause_no_alarm(tmp_path):
     rehearsal.run(exit_code=0)
     crash = rehearsal.faults["crash"]
     assert (crash["app_lost"], crash["app_duplicates"]) == (0, 0)
+
+
+def test_worker_that_repeats_its_last_seconds_fails(tmp_path):
+    options = ("--faults=crash", "--fault-duration=10s")  # time for the dump on a busy machine
+    rehearsal = Rehearsal(tmp_path, "replaying", *options, schema=STAGES_SCHEMA)
+    assert "reached `public.jobs` twice" in rehearsal.run(exit_code=1)
+
+
+@pytest.mark.parametrize("style", ["slow", "two-stage"])
+def test_worker_that_adds_rows_late_passes(style, tmp_path):
+    rehearsal = Rehearsal(tmp_path, style, "--faults=crash", schema=STAGES_SCHEMA)
+    rehearsal.run(exit_code=0)
+    (writes,) = rehearsal.faults["crash"]["writes"]
+    assert (writes["stored_in"], writes["lost"]) == (["public.jobs", "public.orders"], 0)
 
 
 def test_deleted_rows_are_no_loss(tmp_path):

@@ -162,14 +162,14 @@ class _Rehearsal:
                     monitor=monitor,
                     load=cast("Application", monitor.application),
                 )
-                record = watch.observe(fault)
+                record, earlier = watch.observe(fault)
             record = replace(record, app_exit_code=app.exit_code)
             cleanup.finish(probe, run)
             _store(replace(record, writes=writes.before_search(run)), folder)
             # The load has ended, but the application may still be working through a queue.
             patience_s = self.plan.timeout_s if record.app_exit_code is None else 0.0
             checked = writes.check(
-                run, deployment.servers.dump, patience_s, record.interrupted_commits
+                run, deployment.servers.dump, patience_s, record.interrupted_commits, earlier
             )
             _store(replace(record, writes=checked), folder)
 

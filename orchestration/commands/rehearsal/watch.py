@@ -11,6 +11,7 @@ from orchestration.commands.drill.application import LONGEST_SETUP_NS, Applicati
 from orchestration.commands.drill.kinds import is_write, without_ids
 from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round
+from orchestration.commands.drill.table import in_background
 from orchestration.commands.rehearsal.commits import Commits
 from orchestration.commands.rehearsal.faults import Deployment
 from orchestration.commands.rehearsal.records import (
@@ -21,9 +22,10 @@ from orchestration.commands.rehearsal.records import (
     RehearsalPlan,
 )
 from orchestration.commands.rehearsal.retries import interrupt_commits
+from orchestration.commands.rehearsal.search import Found
 from orchestration.commands.rehearsal.signs import Signs
-from orchestration.commands.rehearsal.writes import has_controls, recurring_kinds
-from orchestration.config.rehearsal import CRASHES, Fault
+from orchestration.commands.rehearsal.writes import has_controls, recurring_kinds, search_until
+from orchestration.config.rehearsal import CRASHES, FAILOVERS, Fault
 from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.load.contract.request_log import Response
@@ -54,8 +56,8 @@ class Watch:
     monitor: Monitor
     load: Application
 
-    def observe(self, fault: Fault) -> FaultRecord:
-        """Return what can be seen while the load runs."""
+    def observe(self, fault: Fault) -> tuple[FaultRecord, Found]:
+        """Return what can be seen while the load runs, and the rows that a failover began with."""
         commands_at_start = self.app.commands()
         self._learn_baseline()
         self.monitor.wait(lambda: has_controls(self.run), CONTROLS_TIMEOUT_S)
@@ -149,7 +151,9 @@ class Watch:
             self.monitor.wait(lambda: address.has_cut, QUERY_TIMEOUT_S)
         address.cut_next_response(None)
 
-    def _go_through(self, fault: Fault, commands_at_start: Mapping[int, str]) -> FaultRecord:
+    def _go_through(
+        self, fault: Fault, commands_at_start: Mapping[int, str]
+    ) -> tuple[FaultRecord, Found]:
         address, monitor = self.deployment.address, self.monitor
         signs = Signs(self.deployment, self.app, commands_at_start, self.plan.settle_s)
         interrupted = {}
@@ -162,7 +166,9 @@ class Watch:
         end_s = time.monotonic() + self.plan.fault_s
         demand = self.load.steady_demand() if fault == "no-quorum" else nullcontext()
         with self.deployment.under(fault), demand:
-            monitor.wait(lambda: False, max(end_s - time.monotonic(), MIN_EXPOSURE_S))
+            end_s = max(end_s, time.monotonic() + MIN_EXPOSURE_S)
+            earlier = self._search_new_leader(end_s) if fault in FAILOVERS else {}
+            monitor.wait(lambda: False, end_s - time.monotonic())
             during = address.open_connections()
             accepted = address.accepted
         self.run.add(
@@ -176,7 +182,7 @@ class Watch:
             lingering=lingering,
             stranded=address.stranded_connections(),
         )
-        return FaultRecord(
+        record = FaultRecord(
             drill=self.run.manifest,
             connections=connections,
             exited_processes=signs.exited_processes,
@@ -186,6 +192,12 @@ class Watch:
             interrupted_commits=interrupted,
             settled_ns=self.load.settled_ns,
         )
+        return record, earlier
+
+    def _search_new_leader(self, end_s: float) -> Found:
+        """The application cannot reach it yet, so this slows neither its baseline nor recovery."""
+        rows = in_background(lambda: search_until(self.run, self.deployment.servers.dump, end_s))
+        return rows.result() if self.monitor.wait(rows.done, end_s - time.monotonic()) else {}
 
     def _wait_for_recovery(self, signs: Signs) -> int:
         """Return `Connections.lingering`."""

@@ -8,11 +8,18 @@ Only the application does that, by deleting or overwriting. In this example, ``x
 
     .  .  .  .  .  .  x  x | fault | .  x  .  .       3 lost
     x  x  .  x  .  .  .  . | fault | .  x  .  .       cannot be checked
+
+A worker can also repeat the newest controls. An earlier dump, from before the application reached
+the new leader, tells that from a number of rows that always varied. If it has one row for each::
+
+    1  1  1  1  1  2  2  2 | fault | 1  1  1  1       3 stored twice
+    2  2  2  1  1  1  1  1 | fault | 1  1  1  1       cannot be counted: may be a second stage
 """
 
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -24,6 +31,7 @@ from orchestration.commands.drill.task_exceptions import attribute_exceptions
 from orchestration.commands.rehearsal.records import CheckedWrites, Interrupted, Obstacle
 from orchestration.commands.rehearsal.search import MIN_CORE, Found, core_of, search
 from orchestration.commands.rehearsal.unfinished import find_backlog, find_stuck
+from orchestration.errors import ClusterError
 from orchestration.load.contract.request_log import Line, Response
 
 MIN_CONTROLS: Final = 5
@@ -108,17 +116,38 @@ def before_search(run: DrillRun) -> list[CheckedWrites]:
     return [judge(writes, {}, fault, "not-searched") for writes in named_writes(run).values()]
 
 
+def search_until(
+    run: DrillRun, dump: Callable[[], Iterable[tuple[str, bytes]]], deadline_s: float
+) -> Found:
+    """Count the rows of the values so far. A dump that fails or takes too long shows nothing."""
+    by_kind = named_writes(run)
+    if not (values := _searchable(by_kind, find_obstacles(by_kind))):
+        return {}
+    try:
+        found = search(values, takewhile(lambda _: time.monotonic() < deadline_s, dump())).rows
+    except ClusterError:
+        return {}  # `check` reports a lasting problem, once the rest of the fault is stored
+    return found if time.monotonic() < deadline_s else {}
+
+
+def _searchable(
+    by_kind: Mapping[str, Sequence[Response]], obstacles: Mapping[str, Obstacle]
+) -> set[str]:
+    return {write.stored for kind in by_kind.keys() - obstacles for write in by_kind[kind]}
+
+
 def check(
     run: DrillRun,
     dump: Callable[[], Iterable[tuple[str, bytes]]],
     timeout_s: float,
     interrupted: Mapping[str, Interrupted],
+    earlier: Found,
 ) -> list[CheckedWrites]:
     """Search the database until no work is outstanding, because a queue may do it later."""
     (fault,) = run.events(Round)
     by_kind = named_writes(run)
     obstacles = find_obstacles(by_kind)
-    values = {write.stored for kind in by_kind.keys() - obstacles for write in by_kind[kind]}
+    values = _searchable(by_kind, obstacles)
     unanswered = {kind: interrupted[kind].values for kind in interrupted.keys() - obstacles}
     values.update(*unanswered.values())
     deadline_s = time.monotonic() + timeout_s
@@ -126,7 +155,9 @@ def check(
         found, traits = search(values, dump() if values else ())
         results = []
         for kind, writes in by_kind.items():
-            result = judge(writes, found, fault, obstacles.get(kind), unanswered.get(kind, ()))
+            result = judge(
+                writes, found, fault, obstacles.get(kind), unanswered.get(kind, ()), earlier=earlier
+            )
             if result.lost == 0:
                 result = replace(
                     result,
@@ -160,12 +191,15 @@ def judge(
     fault: Round,
     obstacle: Obstacle | None = None,
     interrupted: Sequence[str] = (),
+    *,
+    earlier: Found | None = None,
 ) -> CheckedWrites:
     """Judge the acknowledged requests of one kind, which are in the order in which they ended.
 
     Args:
         interrupted: the values whose commits got no response. A retry may have duplicated one
             even if its request failed.
+        earlier: the rows before the application reached the new leader.
     """
     result = CheckedWrites(
         request=writes[0].name,
@@ -185,6 +219,7 @@ def judge(
     ]
     if not (places := _places(writes, before, found)):
         return replace(result, obstacle="not-kept" if _are_enough(before) else "too-few")
+    places = [_with_earlier_rows(place, writes, earlier or {}) for place in places]
     values = [write.stored for write in writes]
     lost = [value for value in values if any(place.is_lost(value) for place in places)]
     values += sorted(set(interrupted).difference(values))
@@ -225,12 +260,35 @@ def _places(writes: Sequence[Response], before: Sequence[Response], found: Found
 
 
 def _place(tables: tuple[str, ...], found: Found, before: Sequence[Response]) -> _Place | None:
-    rows = sum((found[table] for table in tables), Counter[str]())
+    rows = _rows_in(tables, found)
     controls = _older_than_last(before, [write for write in before if rows[write.stored]])
     counts = {rows[write.stored] for write in controls}
     if len(controls) < MIN_CONTROLS or 0 in counts:
         return None
     return _Place(tables, rows, counts.pop() if len(counts) == 1 else None)
+
+
+def _with_earlier_rows(place: _Place, writes: Sequence[Response], earlier: Found) -> _Place:
+    """Learn the usual number of rows, if it varies only because one run of writes gained rows."""
+    earlier_rows = _rows_in(place.tables, earlier)
+    usual = max(earlier_rows[write.stored] for write in writes)
+    grown = [write for write in writes if place.rows[write.stored] > usual]
+    if place.usual_rows or not usual or not grown:
+        return place
+    older = writes[: writes.index(grown[0])]
+    were_alike = all(earlier_rows[write.stored] == usual for write in (*older, grown[0]))
+    has_kept = all(place.rows[write.stored] == usual for write in older)
+    has_gap = any(
+        place.rows[write.stored] <= usual
+        for write in writes
+        if grown[0].end_ns < write.start_ns and write.end_ns < grown[-1].start_ns
+    )
+    is_repeated = len(older) >= MIN_CONTROLS and were_alike and has_kept and not has_gap
+    return place._replace(usual_rows=usual) if is_repeated else place
+
+
+def _rows_in(tables: Iterable[str], found: Found) -> Counter[str]:
+    return sum((found[table] for table in tables if table in found), Counter[str]())
 
 
 def _older_than_last(writes: Sequence[Response], others: Sequence[Response]) -> list[Response]:

@@ -11,6 +11,10 @@
 - ``idempotent`` is like ``retrying``, but skips an order that exists.
 - ``canceling`` is careful, and cancels a statement after two seconds.
 - ``stalling`` is careful, and marks orders as sent in a thread, which ends at its first error.
+- ``replaying`` is careful, and copies each order to ``jobs`` in a thread. After an outage, it
+  repeats its last three seconds of work.
+- ``slow`` copies each order after three seconds, and repeats nothing.
+- ``two-stage`` copies each order at once, and again after nine seconds.
 - ``deleting`` is careful, and deletes every fifth order again.
 - ``queue`` is careful, and leaves each order to a ``worker``, which it replaces every two seconds.
 - ``unwatched-queue`` starts one ``mortal-worker``, which exits at its first error.
@@ -36,6 +40,7 @@ import pymysql
 STYLE, PORT, LOG = sys.argv[1:]
 IS_CAREFUL = STYLE not in {"naive", "fragile", "elsewhere", "late"}
 READ_ONLY = {"25006", 1290}
+STAGE_DELAYS_S = {"replaying": [0], "slow": [3], "two-stage": [0, 9]}
 
 
 def connect():
@@ -55,9 +60,9 @@ def connect():
 
 
 class Pool:
-    def __init__(self):
+    def __init__(self, size=4):
         self._idle = SimpleQueue()
-        for _ in range(4):
+        for _ in range(size):
             self._idle.put(None)
 
     def execute(self, statement, *values):
@@ -154,6 +159,24 @@ def send_orders():
         time.sleep(0.2)
 
 
+def copy_orders(stage, delay_s):
+    """Both tables need the time of each row in ``at``."""
+    copy = """
+        INSERT INTO jobs SELECT note, %s FROM orders WHERE at < now() - %s * interval '1 s'
+        EXCEPT SELECT note, stage FROM jobs
+    """
+    replay = """
+        INSERT INTO jobs SELECT note, stage FROM jobs
+        WHERE at > (SELECT max(at) FROM jobs) - interval '3 s'
+    """
+    pool = Pool(size=1)
+    while True:
+        time.sleep(0.2)
+        if not pool.execute(copy, stage, delay_s) and STYLE == "replaying":
+            while not pool.execute(replay):
+                time.sleep(0.2)
+
+
 def run_worker(style):
     subprocess.run([sys.executable, "-P", __file__, style, PORT, LOG], check=False)
 
@@ -169,6 +192,8 @@ if STYLE.endswith("worker"):
     sys.exit()
 if STYLE == "stalling":
     threading.Thread(target=send_orders, daemon=True).start()
+for stage_and_delay in enumerate(STAGE_DELAYS_S.get(STYLE, ())):
+    threading.Thread(target=copy_orders, args=stage_and_delay, daemon=True).start()
 if STYLE == "queue":
     threading.Thread(target=replace_workers, daemon=True).start()
 if STYLE == "unwatched-queue":

@@ -4,7 +4,9 @@ import json
 import os
 import random
 import sys
+import time
 from collections import Counter
+from itertools import repeat
 from uuid import UUID
 
 import pytest
@@ -12,11 +14,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.commands.drill.records import Round
+from orchestration.commands.rehearsal import writes as checking
 from orchestration.commands.rehearsal.records import Trait
 from orchestration.commands.rehearsal.search import search
 from orchestration.commands.rehearsal.signs import Processes
 from orchestration.commands.rehearsal.unfinished import find_backlog, find_stuck
-from orchestration.commands.rehearsal.writes import find_obstacles, judge
+from orchestration.commands.rehearsal.writes import find_obstacles, judge, search_until
 from orchestration.engines.base import dump
 from orchestration.engines.postgres.local import DUMPED_TABLE
 from orchestration.errors import ClusterError
@@ -119,6 +122,51 @@ def test_counts_are_exact_beside_an_audit_table_and_a_queue(lost, twice, times):
 def test_requests_before_the_fault_are_the_control(found, expected):
     result = judge(WRITES, found, FAULT)
     assert (result.obstacle, result.lost, result.duplicates) == expected
+
+
+@pytest.mark.parametrize(
+    ("earlier", "final", "duplicates"),
+    [
+        (rows(only=range(50)), rows(twice=range(20, 50)), 30),
+        (rows(only=range(30)), rows(twice=range(10, 30)), 20),
+        (rows(only=range(50), twice=range(40)), rows(times=2) + rows(only=range(20, 40)), 20),
+        (rows(only=range(3)), rows(), 0),
+        (rows(only=range(50)), rows(times=2), 0),
+        (rows(only=range(50)), rows(twice=range(20)), None),
+        (rows(only=range(50)), rows(twice=[10, 17, 30]), None),
+        (rows(only=range(50), twice=[20]), rows(twice=[20]), None),
+        (rows(only=range(10)), rows(twice=[20]), None),
+        (rows(times=2), rows(times=2, twice=[30]) - rows(only=[0]), None),
+        (Counter(), rows(twice=range(20, 50)), None),
+    ],
+    ids=[
+        "repeated",
+        "slow and repeated",
+        "second stage repeated",
+        "slow",
+        "late second stage",
+        "second stage in progress",
+        "second stage for some",
+        "varying",
+        "slow and varying",
+        "pruned",
+        "no earlier dump",
+    ],
+)
+def test_earlier_dump_tells_repeated_work_from_late_work(earlier, final, duplicates):
+    result = judge(WRITES, {"bills": final}, FAULT, earlier={"bills": earlier})
+    assert (result.lost, result.duplicates) == (0, duplicates)
+
+
+def test_earlier_dump_counts_only_if_it_is_complete_in_time(monkeypatch):
+    def found(dump, limit_s):
+        return search_until(None, dump, time.monotonic() + limit_s)
+
+    monkeypatch.setattr(checking, "named_writes", lambda _: {"POST /notes": WRITES})
+    block = ("notes", VALUES[0].encode())
+    assert found(lambda: [block], 600) == {"notes": rows(only=[0])}
+    assert found(lambda: repeat(block), 0.1) == {}
+    assert found(lambda: dumped_by("raise SystemExit(1)"), 600) == {}
 
 
 def test_each_finding_has_its_own_tables():
