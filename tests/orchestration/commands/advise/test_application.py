@@ -14,8 +14,7 @@ from orchestration.commands.rehearsal.results import read as read_rehearsal
 from orchestration.errors import ExitCode
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
-from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
-from tests.orchestration.commands.advise.test_rehearsals import (
+from tests.orchestration.commands.advise.rehearsed import (
     BREACHED,
     CRASH,
     NO_QUORUM,
@@ -25,6 +24,7 @@ from tests.orchestration.commands.advise.test_rehearsals import (
     advice_on_runs,
     rehearsal_of,
 )
+from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
 from tests.orchestration.engines.runbooks.memos import memo_of
 from tests.orchestration.report import simulated_custom
 

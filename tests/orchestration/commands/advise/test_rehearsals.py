@@ -8,61 +8,28 @@ from msgspec.structs import replace
 from orchestration.commands.advise import stored
 from orchestration.commands.advise.decision import Status, decide
 from orchestration.commands.advise.report import document, memo_text
-from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import select
-from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.drill.summary import RequirementResult
-from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
-from orchestration.config.custom_workload import CustomWorkload
+from orchestration.commands.rehearsal.summary import FaultResult
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
-from tests.orchestration.engines.runbooks.memos import memo_of
-
-CRASH = FaultResult(fault="crash", outcome="recovered", downtime_s=5.1, app_downtime_s=5.3)
-NO_QUORUM = FaultResult(
-    fault="no-quorum", outcome="recovered", reads="stopped", reads_stopped_after_s=1.25
+from tests.orchestration.commands.advise.rehearsed import (
+    BREACHED,
+    CRASH,
+    NO_QUORUM,
+    OTHER_WORKLOAD,
+    STUCK,
+    advice_on,
+    advice_on_runs,
+    rehearsal_of,
 )
-STUCK = FaultResult(fault="crash", outcome="not-recovered")
-OTHER_WORKLOAD = CustomWorkload(kind="locust", path="/other.py", digest="0")
+from tests.orchestration.engines.runbooks.memos import memo_of
 
 
 @pytest.fixture(scope="module", params=["", "postgresql://app@db.example/shop"])
 def sweep(request, tmp_path_factory):
     reports = Reports(tmp_path_factory.mktemp("reports"))
     return read_run(reports.root / reports.sweep(url=request.param))
-
-
-def rehearsal_of(number, faults, workload):
-    return RehearsalSummary(
-        run=f"rehearsal/{number}",
-        sentence="",
-        verdict="valid",
-        result=None,
-        status="complete",
-        engine="postgres",
-        followers=2,
-        k=1,
-        app="./shop",
-        workload=workload,
-        users=10,
-        fault_s=5.0,
-        faults=faults,
-    )
-
-
-def advice_on(sweep, *rehearsals, workload=None, require=""):
-    """Each rehearsal is a list of faults, and the newest comes first."""
-    workload = workload or sweep.manifest.custom
-    runs = [rehearsal_of(number, faults, workload) for number, faults in enumerate(rehearsals)]
-    return advice_on_runs(sweep, runs, require)
-
-
-def advice_on_runs(sweep, newest_first, require=""):
-    runs = {Path(run.run): run for run in newest_first}
-    requirements = parse(require, "--require") if require else ()
-    conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=requirements)
-    return advise(select(runs | {Path("sweep"): sweep}, is_named=False).subjects, conditions)
 
 
 def test_new_risk_is_measured_but_the_downtime_is_not(sweep):
@@ -97,9 +64,6 @@ def test_wrong_writes_of_the_application_are_a_warning(sweep):
 
 def test_passed_rehearsal_of_another_application_changes_nothing(sweep):
     assert advice_on(sweep, [NO_QUORUM], workload=OTHER_WORKLOAD) == advice_on(sweep)
-
-
-BREACHED = RequirementResult(text="app_downtime<1s", quantity="app_downtime", result="breached")
 
 
 @pytest.mark.parametrize("workload", [None, OTHER_WORKLOAD])
