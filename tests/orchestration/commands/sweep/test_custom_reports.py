@@ -130,7 +130,7 @@ def test_a_name_that_the_baseline_lacks_has_no_added_latency(tmp_path):
     _, summary, document = reported(tmp_path, rows)
     assert summary.configurations[1].operations["POST /checkout"].cost_ms is None
     assert "`POST /cart`" in summary.headline
-    assert document.table.rows[-1] == ("POST /checkout", *[ABSENT] * 3)
+    assert document.table.rows[-1] == ("POST /checkout", *[ABSENT] * 3, "10.0")
 
 
 def test_conflicts_and_names_without_a_success_are_counted_separately(tmp_path):
