@@ -101,7 +101,7 @@ class Readiness:
                 raise QuorumeterError(
                     "The run was stopped, because the application did not recover within "
                     f"{LONGEST_RECOVERY_S:.0f} s after the trial with {load} at k={row.k}: {why}. "
-                    "Look for the cause in its log, or measure a lower load."
+                    "Look for the cause in the application's log, or measure a lower load."
                 )
             if not failed_checks:
                 self._say(
@@ -117,7 +117,7 @@ class Readiness:
     def _why_unwell(self, check: PlannedTrial) -> str:
         result, failure = self._send(check)
         if failure:
-            return f"it cannot run the locustfile ({failure.reason.removesuffix('.')})"
+            return "its tasks did not succeed (see trials/recovery/locust.log)"
         return self._health.why_unwell(result)
 
     def _note(self, recovery: Recovery) -> None:

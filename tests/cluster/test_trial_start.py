@@ -107,5 +107,5 @@ def test_no_trial_begins_while_the_application_turns_requests_away(sweep, server
     assert (second["errors"], second["samples"]) == ({}, 20)
     (recovery, *_) = read_run(run_folder(tool.home / "out")).manifest.recoveries
     assert recovery.failed_checks >= 2
-    assert "POST /write failed with http_503" in words_of(result)
+    assert "Waiting up to 180 s for the application to recover" in words_of(result)
     assert "The application recovered within" in words_of(result)

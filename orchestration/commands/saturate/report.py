@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -123,7 +124,7 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
         yield Caution(REPLICAS_DIFFER)
     results = summary.results
     if summary.missing:
-        yield Caution(summary.missing)
+        yield Caution(" ".join([summary.missing, *_rates_so_far(results)]))
     else:
         for reason in dict.fromkeys(result.reason for result in results if result.reason):
             quorums = format_quorums(result.k for result in results if result.reason == reason)
@@ -138,6 +139,18 @@ def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
             yield Caution(f"k={ks}: the rate is a lower bound, because {cause}.", mark=TOO_LOW)
     if any(result.share is not None and result.share_is is None for result in results):
         yield Caution("The ratio of two lower bounds is inconclusive.", mark=UNRELIABLE)
+
+
+def _rates_so_far(results: Sequence[QuorumResult]) -> Iterator[str]:
+    for result in results:
+        met = [
+            point.rate
+            for point in result.points
+            if point.answer == "met" and point.rate < (result.next_rate or math.inf)
+        ]
+        if met and result.found == "unknown":
+            rate = saturate_results.rate_in_words(max(met))
+            yield f"So far, k={result.k} met the SLO at {rate}/s, without confirmation."
 
 
 def _method(run: Run) -> Prose:

@@ -23,7 +23,6 @@ from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.tasks import Tasks
-from orchestration.report.incidents import application_warnings
 from orchestration.runner import measurement as measurement_module
 from orchestration.runner import readiness
 from orchestration.runner.custom import with_digests
@@ -273,9 +272,11 @@ def test_a_search_stops_with_its_results_if_the_application_stays_down(
     monkeypatch.setattr(readiness, "LONGEST_RECOVERY_S", -1)
     run = search_with_outages(tmp_path / "out", scenario, refusing, 99)
     assert ([row.rate for row in run.rows], run.manifest.status) == ([4, 8, 16], "failed")
-    assert [each.cause for each in application_warnings(run)] == [
-        "After an overload, the application did not recover."
-    ]
+    stopped = SATURATE.read(next(tmp_path.rglob("manifest.json")).parent)
+    warnings = SATURATE.document(stopped, SATURATE.summarise(stopped)).warnings
+    text = " ".join(warning.cause for warning in warnings)
+    assert "After an overload, the application did not recover." in text
+    assert "So far, k=1 met the SLO at " in text
 
 
 def test_an_application_is_searched_from_a_low_rate_and_the_largest_k(scenario):
