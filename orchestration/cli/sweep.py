@@ -22,6 +22,7 @@ from orchestration.cli.command import (
     command,
     old_words,
     refuse_beside_resume,
+    warn,
     warn_of_old_words,
     warn_of_unused_locustfile,
 )
@@ -215,6 +216,11 @@ def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:
     required = requirements.not_overridden(
         in_file.requirements or (), parse_thresholds(request.thresholds, "--threshold")
     )
+    is_closed = in_file.is_read_whole and request.users and not request.rate_per_s
+    if is_closed and in_file.rate_per_s:
+        warn(
+            "--users replaces the scenario's rate with a closed loop. To keep it, pass --rate too."
+        )
     warn_of_ignored(limit for limit in required if not requirements.is_swept(limit))
     swept = tuple(limit.text for limit in required if requirements.is_swept(limit))
     request = _combined(request, replace(in_file, thresholds=in_file.thresholds + swept))

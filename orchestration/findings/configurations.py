@@ -178,6 +178,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
             trials were saturated, ``doubtful`` if some were or their backlog grew, ``machine`` if
             this machine lacked the CPU time for scheduled tasks, or ``unknown``.
         tasks: as in a trial, but summed over the trials.
+        has_unqueued_latencies: whether a trial has ``unqueued_ms``.
         rough_ms: the percentiles that have too few samples for ``shown_ms``, but at least one
             request beyond them.
         catch_up_ms, theory_catch_up_ms: the mean catch-up time, and its prediction. Only the
@@ -222,6 +223,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     stalls_ms: list[float] = []
     kept_up: KeptUp = "unknown"
     tasks: Tasks | None = None
+    has_unqueued_latencies: bool = False
     rough_ms: dict[str, Figure] = {}
     catch_up_ms: Figure | None = None
     theory_catch_up_ms: float | None = None
@@ -344,6 +346,7 @@ def _summarize_trials(
         stalls_ms=[row.stall_ms for row in trials if row.stall_ms],
         kept_up=kept_up(trials) if first.is_custom else "unknown",
         tasks=merged_tasks([row.tasks for row in trials if row.tasks]),
+        has_unqueued_latencies=any(row.unqueued_ms for row in trials),
         rough_ms=_rough(trials),
         catch_up_ms=catch_up_figure(trials),
         theory_catch_up_ms=predicted_catch_up_ms(trials),
@@ -437,10 +440,16 @@ def _unqueued_cost_ms(
     trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str
 ) -> float | None:
     """In an overload all requests wait in the same queue, so only the fastest show its cause."""
-    new_ms, old_ms = (
-        [row.fastest_ms[name] for row in rows if name in row.fastest_ms] for rows in (trials, base)
-    )
+    new_ms, old_ms = _fastest_ms(trials, name), _fastest_ms(base, name)
     return min(new_ms) - min(old_ms) if new_ms and old_ms else None
+
+
+def _fastest_ms(trials: Sequence[TrialRow], name: str) -> list[float]:
+    """If there was a light load, a request that it lacks is known only with a queue."""
+    light = [row.unqueued_ms for row in trials if row.unqueued_ms]
+    if light and not any(name in each for each in light):
+        return []
+    return [each[name] for each in (*light, *(row.fastest_ms for row in trials)) if name in each]
 
 
 def throughput_change(

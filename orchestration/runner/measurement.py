@@ -244,7 +244,7 @@ class Measurement:
     def _attempt(self, trial: PlannedTrial) -> tuple[TrialRow, LoadgenError | None]:
         spec = self.scenario.cluster_of(trial)
         self._check_followers(trial.k, spec)
-        self._readiness.prepare()
+        self._readiness.prepare(trial)
         cluster = self._clusters.use(spec)
         trial = replace(self._needs.provided_for(trial), head_start=self._readiness.head_start)
         planned = self.scenario.run_of(trial)
@@ -272,6 +272,7 @@ class Measurement:
             round_trip_ms=run.round_trip_ms,
             is_log_unchanged=run.is_log_unchanged,
             node_ids=run.node_ids,
+            unqueued_ms=self._readiness.unqueued_ms(trial),
             own_exit_code=own_exit_code(self._folder.trial(planned)),
         )
         self._needs.learn(row)

@@ -1,7 +1,7 @@
 """Lets each trial of a plain locustfile begin with a healthy application, and with settled users.
 
 Both take loads that are not measured: checks after an overload, and one survey of how the users'
-requests change with their age.
+requests change with their age. An overloaded k also gets a light load, which shows its cost.
 """
 
 import math
@@ -58,6 +58,8 @@ class Readiness:
         self._overload: tuple[PlannedTrial, TrialRow] | None = None
         self._cause_of_survey: tuple[PlannedTrial, TrialRow] | None = None
         self._has_surveyed = False
+        self._saturated: dict[tuple[int, str], TrialRow] = {}
+        self._unqueued_ms: dict[tuple[int, str], dict[str, float]] = {}
         self.head_start = 0
 
     def learn(self, trial: PlannedTrial, row: TrialRow, result: TrialResult) -> None:
@@ -66,6 +68,8 @@ class Readiness:
         is_saturated = row.status != "invalid" and not has_kept_up(row)
         if self._health.is_in_doubt_after(result, is_saturated=is_saturated):
             self._overload = trial, row
+        if row.status == "saturated" and trial.rate_per_s is None:  # a search has lower rates too
+            self._saturated[trial.k, trial.ack] = row
         if (behavior := result.behavior) is None:
             return
         if behavior.was_turned_away:
@@ -73,10 +77,21 @@ class Readiness:
         elif may_depend_on_age(behavior) and row.samples and not behavior.start_errors:
             self._cause_of_survey = trial, row
 
-    def prepare(self) -> None:
+    def prepare(self, trial: PlannedTrial) -> None:
         """Block until the next trial can begin, and choose its `head_start`."""
         self._survey_if_due()
         self._await_recovery()
+        key = trial.k, trial.ack
+        if key in self._saturated and key not in self._unqueued_ms:
+            light = self._check_after(trial, self._saturated[key])
+            result, _ = self._send(
+                replace(light, purpose="light", k=trial.k, head_start=self.head_start)
+            )
+            self._unqueued_ms[key] = result.fastest_ms
+
+    def unqueued_ms(self, trial: PlannedTrial) -> dict[str, float]:
+        """Return each request's shortest latency under a light load, if this k has had one."""
+        return self._unqueued_ms.get((trial.k, trial.ack), {})
 
     def needs_repeat(self, row: TrialRow) -> bool:
         """Whether the trial that has just ended had the wrong head start. It may run a survey."""
@@ -166,5 +181,5 @@ class Readiness:
             for k in (*scenario.quorums, trial.k)
             if scenario.cluster_of(replace(trial, k=k)) == scenario.cluster_of(trial)
         )
-        users = min(trial.users or scenario.users or 1, most_users)
+        users = min(trial.users or scenario.users or most_users, most_users)
         return replace(trial, purpose=purpose, k=k, users=users, warmup_s=0.0, head_start=0)

@@ -202,6 +202,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         behavior: only for plain Locust users.
         backlogs: with ``tasks``, the ``open_at_start`` and ``open_at_end`` of each request name.
         fastest_ms: with ``tasks``, the shortest latency of each request name.
+        unqueued_ms: the same under a light load, if an earlier trial of a sweep overloaded this k.
         stall_ms: the length of the longest stall; absent if there was none.
         catch_up_ms: the mean catch-up time, including the warm-up. Only the built-in store has it,
             and only if every follower acknowledged all writes.
@@ -270,6 +271,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     behavior: Behavior | None = None
     backlogs: dict[str, tuple[int, int]] = {}
     fastest_ms: dict[str, float] = {}
+    unqueued_ms: dict[str, float] = {}
     stall_ms: float = 0.0
     catch_up_ms: float | None = None
     last_write: LastWrite | None = None

@@ -42,6 +42,7 @@ _OPTIONAL = (
     "behavior",
     "backlogs",
     "fastest_ms",
+    "unqueued_ms",
     "stall_ms",
     "last_write",
 )

@@ -121,6 +121,8 @@ def test_the_pool_cannot_carry_the_rate_at_k1_and_the_memo_does_not_recommend_it
         assert row["achieved_rate"] < 72, output
     advice = json.loads((tool.home / "reports/advice/advice.json").read_text())
     assert not advice["chosen"]
+    if any("unqueued_ms" in row for row in rows):  # lag can hide an overload
+        assert all(500 <= row["unqueued_ms"]["POST /checkout"] < 2_000 for row in rows[1:])
     is_rejected = "Synchronous replication (k=1) does not sustain 80 tasks/s" in output
     assert exit_code == (99 if is_rejected else 2)
     assert is_rejected or "is still inconclusive" in output

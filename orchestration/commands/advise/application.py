@@ -133,6 +133,8 @@ def _failover(option: Option, next_runs: NextRuns) -> FailoverAnswer:
         of_drills,
         *(_rehearsed(found, results) if results else _unused_rehearsals(subject)),
     ]
+    if results and not (found.checked_writes or is_unchecked):
+        sentences.append("Its writes were not checked.")
     if is_unchecked and results and not any(result.writes for result in results):
         sentences.append(write_sentences.HOW_TO_CHECK)
     if answer == UNKNOWN and drilled != UNKNOWN:

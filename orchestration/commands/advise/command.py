@@ -1,7 +1,7 @@
 """Runs ``quorumeter advise``: finds the runs, joins them, and writes the page."""
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from os.path import normpath
 from pathlib import Path
 
@@ -124,7 +124,20 @@ def _with_limits(
     needs_protection = bool(scenario.all_limits and requirements) and not any(
         limit.quantity in {LOST, LOSS_EVENTS} and limit.limit for limit in requirements
     )
-    return replace(conditions, requirements=requirements, needs_protection=needs_protection)
+    left = {limit.text for limit in in_file if limit not in taken}
+    return replace(
+        conditions,
+        requirements=requirements,
+        needs_protection=needs_protection,
+        of_scenario=tuple(limit.text for limit in taken),
+        breached_in_rehearsal=tuple(sorted(left.intersection(_rehearsed_breaches(subjects)))),
+    )
+
+
+def _rehearsed_breaches(subjects: Sequence[Subject]) -> Iterator[str]:
+    runs = [used for subject in subjects for used in subject.own_rehearsals if used.k]
+    for fault in (fault for used in runs for fault in used.faults):
+        yield from (test.text for test in fault.requirements if test.result == "breached")
 
 
 def _shell_path(path: Path) -> str:

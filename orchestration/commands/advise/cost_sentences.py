@@ -67,11 +67,13 @@ def _inconclusive_cost(measured: Option, advice: Advice) -> str:
         return UNKNOWN_COST
     name = advice.requests.get(measured.engine, "")
     request = measured.latency.operations.get(name)
-    if request is None or (added_ms := request.unqueued_cost_ms or 0.0) <= 0:
+    added_ms = request.unqueued_cost_ms if request else None
+    # Even the fastest request of an overloaded trial can have waited for seconds.
+    if not (added_ms and added_ms > 0 and measured.latency.has_unqueued_latencies):
         return "Not known, because latency keeps growing in an overload. Use a lower `--rate`."
     return (
-        f"{code(shortened(name))} {ms(added_ms, sign=True)} in its fastest response. The others "
-        "waited in a growing queue, so an average requires a lower `--rate`."
+        f"{code(shortened(name))} {ms(added_ms, sign=True)} without a queue (comparing the fastest "
+        "responses under a light load)."
     )
 
 

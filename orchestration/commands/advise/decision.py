@@ -55,6 +55,19 @@ class Decision(NamedTuple):
 
 
 def decide(advice: Advice) -> Decision:
+    """A limit that the application breached in a rehearsal fails the memo, but rules out no k."""
+    decision = _decide_quorum(advice)
+    if not (breached := advice.conditions.breached_in_rehearsal):
+        return decision
+    is_ruled_out = decision.status is Status.NONE_QUALIFIES
+    return Decision(
+        decision.status if is_ruled_out else Status.REHEARSAL_FAILED,
+        f"{decision.headline} The application did not meet {series(map(code, breached))}.",
+        ExitCode.BREACHED,
+    )
+
+
+def _decide_quorum(advice: Advice) -> Decision:
     """A cluster that hides its k always has its say, but sets the result only if it is alone."""
     unmet = [
         (option.hidden, option)
@@ -78,7 +91,8 @@ def _choose(advice: Advice) -> Decision:
     overloads = [text for engine in engines if (text := overload_in_words(advice, engine))]
     if not options:
         # No run could show that k=0 prevents data loss.
-        is_hopeless = 0 < len(overloads) == len(engines) and not advice.conditions.requirements
+        must_protect = advice.conditions.needs_protection or not advice.conditions.requirements
+        is_hopeless = 0 < len(overloads) == len(engines) and must_protect
         headline = " ".join(overloads if is_hopeless else [*overloads, _why_none(advice)])
         if advice.is_open and not is_hopeless:
             return Decision(Status.INCONCLUSIVE, headline, ExitCode.UNKNOWN)

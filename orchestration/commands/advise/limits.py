@@ -29,7 +29,8 @@ def tested_figures(
 ) -> Iterator[Tested]:
     """``search`` is None unless the user's rate is above that of the sweep."""
     for requirement in dict.fromkeys(conditions.requirements):
-        for threshold in _thresholds_for(requirement, slowest_request):
+        is_as_swept = requirement.text in conditions.of_scenario
+        for threshold in _thresholds_for(requirement, "" if is_as_swept else slowest_request):
             result = evaluate(threshold, [configuration], sweep.rows)
             figure = result.checks[0].figure if result.checks else None
             measured = result_of(configuration, threshold.subject)

@@ -20,8 +20,8 @@ from orchestration.runs.records import Run
 from orchestration.text import exact, plural, shortened
 
 REMEDIES: Final = (
-    "The usual remedies are fewer commits per request, no row that many requests update, a larger "
-    "connection pool, or a nearer {follower}."
+    "The usual remedies are fewer commits per request, no row that many requests update, more "
+    "workers and connections, or a nearer {follower}."
 )
 # If a closed loop's users wait for responses for less of their time, their pauses set its rate.
 WAITING_SHARE: Final = 0.8
@@ -125,7 +125,7 @@ def how_understood(advice: Advice) -> Iterator[tuple[str, str]]:
             if own.requests_per_task:
                 text += f" (about {rate_in_words(rate * own.requests_per_task)} requests/s)"
             text += " of your workload, including any that only read"
-            yield engine, f"`--writes-per-s` is taken as {text}."
+            yield engine, f"It is taken as {text}."
 
 
 def overloaded_quorums(advice: Advice, engine: str) -> list[int]:

@@ -45,12 +45,16 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         needs_protection: whether k must prevent data loss in addition to the requirements, which
             otherwise replace that default.
+        of_scenario: the requirements that come from a scenario, and mean what they do in its sweep.
+        breached_in_rehearsal: the scenario's other limits that a rehearsal above k=0 did not meet.
     """
 
     failures_per_year: float
     writes_per_s: float | None
     requirements: tuple[Threshold, ...]
     needs_protection: bool = False
+    of_scenario: tuple[str, ...] = ()
+    breached_in_rehearsal: tuple[str, ...] = ()
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):

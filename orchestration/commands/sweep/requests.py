@@ -95,8 +95,8 @@ def overview(
         )
     if main:
         rates = [_rate(main, name) for name in names]
-        heading = f"per second at k={main.k}"
-        columns.append(Column(heading, rates, rank=1, short_heading="per s", spares_at=1))
+        heading = f"sent/s at k={main.k}"
+        columns.append(Column(heading, rates, rank=1, short_heading="sent/s", spares_at=1))
     caption = (
         f"Values with a sign are added to the latency at k={base_k}.{sections.margin_note(columns)}"
     )

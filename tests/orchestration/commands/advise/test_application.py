@@ -8,9 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from orchestration import shell
+from orchestration.commands.advise.command import _with_limits
 from orchestration.commands.advise.decision import Status, decide
+from orchestration.commands.advise.selection import select
 from orchestration.commands.rehearsal.records import CheckedWrites
 from orchestration.commands.rehearsal.results import read as read_rehearsal
+from orchestration.config import requirements
+from orchestration.config.request import SweepRequest
 from orchestration.errors import ExitCode
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
@@ -159,6 +163,28 @@ def test_answers_are_on_k_1_if_no_quorum_is_recommended(
     assert [*result.memo.results][:3] == [f"{question} at k=1" for question in QUESTIONS]
     assert result.advice["answers"]["postgres"]["load"]["answer"] == expected
     assert result.memo.answer.count(said_once) == 1
+
+
+@pytest.mark.parametrize(
+    ("light_ms", "cost"),
+    [({}, "Not known"), ({"POST /cart": 103.0}, "`POST /cart` +100 ms without a queue")],
+)
+def test_cost_in_an_overload_comes_only_from_a_light_load(reports, answer, light_ms, cost):
+    queued_ms = {"POST /cart": 900.0, "POST /checkout": 4_000.0}
+    scheduled(reports, 20, {1: BACKLOG | {"fastest_ms": queued_ms, "unqueued_ms": light_ms}})
+    assert answer("--require=mean<1ms").memo.results["Cost at k=1"].startswith(cost)
+
+
+def test_scenarios_limit_that_a_rehearsal_breached_fails_the_memo(sweep):
+    run = rehearsal_of(0, [replace(STORED, requirements=[BREACHED])], sweep.manifest.custom)
+    subjects, _ = select({Path("a"): run, Path("b"): sweep}, is_named=False)
+    scenario = SweepRequest(requirements=requirements.parse([BREACHED.text], "require"))
+    advice = advice_on_runs(sweep, [run])
+    decision = decide(
+        replace(advice, conditions=_with_limits(advice.conditions, scenario, subjects))
+    )
+    assert decision.exit_code is ExitCode.BREACHED
+    assert decision.headline.endswith("The application did not meet `app_downtime<1s`.")
 
 
 def test_users_rate_is_stated_once(reports, answer):

@@ -220,6 +220,19 @@ def test_a_miss_with_cpu_time_to_spare_bounds_a_limit_that_the_machine_hides(
     assert observation.most == pytest.approx(20)
 
 
+def test_an_overloaded_k_of_a_sweep_gets_one_light_load(tmp_path, scenario):
+    loads = []
+
+    def run_trial(trial, *_):
+        loads.append((trial.purpose, trial.k))
+        return hot_row(1.0, replace(trial, rate_per_s=trial.rate_per_s or 30.0))
+
+    scenario = replace(scenario, rate_per_s=30.0, trials=2)
+    rows = read_run(measured(tmp_path / "out", scenario, run_trial, in_plan_order)).rows
+    assert loads.count(("light", 1)) == 1
+    assert [row.unqueued_ms["write"] for row in rows] == [100.0, 100.0]
+
+
 def hanging(result):
     return replace(result, operations={}, fastest_ms={}, unfinished=result.offered)
 
