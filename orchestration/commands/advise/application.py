@@ -28,6 +28,7 @@ from orchestration.commands.advise.summary import (
     Option,
     OwnWorkload,
 )
+from orchestration.commands.drill.application_sentences import rarely_confirmed
 from orchestration.commands.rehearsal import write_sentences
 from orchestration.commands.rehearsal.summary import FaultResult
 from orchestration.commands.saturate.results import rate_in_words
@@ -35,6 +36,7 @@ from orchestration.config.limits import format_quorums
 from orchestration.config.rehearsal import ENGINES, FAILOVERS, choose_faults
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.report.incidents import often_failing
+from orchestration.report.markup import code
 from orchestration.text import exact, series
 
 _WORDS: Final[Mapping[Answer, str]] = {MET: "Yes", MISSED: "No", UNKNOWN: "Not known"}
@@ -88,6 +90,10 @@ def _load(option: Option, measured: Option, advice: Advice, next_runs: NextRuns)
     # If the rate keeps k from being recommended, the headline states it.
     start = _WORDS[answer] if option.sustains == answer else f"{_WORDS[answer]}, {at_rate}"
     text = f"{start}: {why.removeprefix(INCONCLUSIVE)}."
+    if answer == MISSED:
+        text += _maximum(measured) or _reached(measured)
+        if any(not each.k and each.sustains == MET for each in advice.options):
+            text += " At k=0, it carries that load."
     return LoadAnswer(answer=answer, text=text, rate=rate, why=why)
 
 
@@ -97,6 +103,13 @@ def _rate_in_words(rate: float, own: OwnWorkload) -> str:
         return f"{text}, including reads"
     requests = rate_in_words(rate * own.requests_per_task)
     return f"{text} (about {requests} requests/s, including reads)"
+
+
+def _reached(measured: Option) -> str:
+    if not (measured.latency and measured.latency.achieved_rate):
+        return ""
+    rate = rate_in_words(measured.latency.achieved_rate)
+    return f" It completed {rate} requests/s; `quorumeter saturate` finds its limit."
 
 
 def _maximum(measured: Option) -> str:
@@ -185,6 +198,13 @@ def _rehearsed(found: FailoverAnswer, results: Sequence[FaultResult]) -> Iterato
     yield f"In a local rehearsal, it {', and '.join(clauses)}."
     if found.checked_writes:
         yield f"Checked writes: {rehearsals.writes_in_words(results)}."
+    tests = [test for result in results for test in result.requirements]
+    unmet = {test.text for test in tests if test.result != "passed"}
+    if met := dict.fromkeys(code(test.text) for test in tests if test.text not in unmet):
+        yield f"It met {series([*met])} there."
+    apps = [each.drill.application for each in results if each.drill and not found.failed]
+    for caution in rarely_confirmed(kind for app in apps if app for kind in app.kinds):
+        yield caution.cause
     if found.not_rehearsed:
         yield f"Not rehearsed: {series(found.not_rehearsed)}."
 

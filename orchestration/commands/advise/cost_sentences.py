@@ -19,13 +19,15 @@ from orchestration.commands.advise.summary import Advice, Option
 from orchestration.commands.estimate import sentences as of_estimate
 from orchestration.engines.interface.runbook import runbook_of
 from orchestration.findings.figure import Figure
+from orchestration.findings.ranking import names_by_cost
 from orchestration.findings.wording import percent_change
 from orchestration.report import capacity
 from orchestration.report.document import Passage
 from orchestration.report.markup import code
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import estimated, exact, latency_decimals, ms, shortened, span
+from orchestration.text import estimated, exact, latency_decimals, ms, series, shortened, span
 
+MOST_NAMED_COSTS: Final = 3
 UNKNOWN_COST: Final = (
     "The added latency is inconclusive. It requires a valid sweep of this k and of k=0."
 )
@@ -45,7 +47,7 @@ def cost(option: Option, advice: Advice) -> Iterator[str]:
         yield from _todays_cost(option, advice)
         yield from _slower_commits(same_cost, added, advice)
     else:
-        yield _inconclusive_cost(same_cost, advice) if same_cost else UNKNOWN_COST
+        yield _inconclusive_cost(same_cost) if same_cost else UNKNOWN_COST
         mean = facts_of(option, advice).latencies.get("mean")
         if same_cost and same_cost.load and mean:
             rate = load.load_in_words(same_cost, advice.workloads)
@@ -61,19 +63,22 @@ def cost(option: Option, advice: Advice) -> Iterator[str]:
         yield f"Throughput {unclear.get(effect_of(change.ci95), percent)}."
 
 
-def _inconclusive_cost(measured: Option, advice: Advice) -> str:
+def _inconclusive_cost(measured: Option) -> str:
     """In an overload, the mean only shows how long the trial was."""
     if measured.latency is None or measured.latency.status != "saturated":
         return UNKNOWN_COST
-    name = advice.requests.get(measured.engine, "")
-    request = measured.latency.operations.get(name)
-    added_ms = request.unqueued_cost_ms if request else None
+    swept = measured.latency
+    costs = [
+        f"{code(shortened(name))} {ms(added_ms, sign=True)}"
+        for name in names_by_cost([swept], swept)
+        if (added_ms := swept.operations[name].unqueued_cost_ms or 0.0) > 0
+    ]
     # Even the fastest request of an overloaded trial can have waited for seconds.
-    if not (added_ms and added_ms > 0 and measured.latency.has_unqueued_latencies):
+    if not (costs and swept.has_unqueued_latencies):
         return "Not known, because latency keeps growing in an overload. Use a lower `--rate`."
     return (
-        f"{code(shortened(name))} {ms(added_ms, sign=True)} without a queue (comparing the fastest "
-        "responses under a light load)."
+        f"{series(costs[:MOST_NAMED_COSTS])} without a queue (comparing the fastest responses "
+        "under a light load)."
     )
 
 

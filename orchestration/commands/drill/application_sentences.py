@@ -1,7 +1,7 @@
 """What a drill has seen of the application, in words."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from orchestration.analysis.stats import greatest_share
@@ -143,8 +143,12 @@ def _too_few_requests(app: ApplicationResult) -> Iterator[Caution]:
             "a recovery.",
             "" if app.stopped_users else remedy,
         )
-        return
-    rare = [kind for kind in app.kinds if kind.errors and MIN_STREAK <= kind.streak < FULL_STREAK]
+    else:
+        yield from rarely_confirmed(app.kinds)
+
+
+def rarely_confirmed(kinds: Iterable[RequestResult]) -> Iterator[Caution]:
+    rare = [kind for kind in kinds if kind.errors and MIN_STREAK <= kind.streak < FULL_STREAK]
     if rare:
         rarest = min(rare, key=lambda kind: kind.streak)
         yield Caution(

@@ -72,6 +72,7 @@ def test_memo_says_yes_and_nothing_contradicts_it(sweep):
     ("newest_first", "expected", "words"),
     [
         ([], "unknown", "`quorumeter rehearse --engine postgres -f "),
+        ([[replace(STORED, requirements=[replace(BREACHED, result="passed")])]], "met", "It met `"),
         ([[CRASH]], "met", "Yes, but its writes were not checked."),
         ([[NOT_RETRIED]], "met", "48 found; retries not tested"),
         ([[STORED, NO_QUORUM]], "met", "others not checked"),
@@ -167,7 +168,11 @@ def test_answers_are_on_k_1_if_no_quorum_is_recommended(
 
 @pytest.mark.parametrize(
     ("light_ms", "cost"),
-    [({}, "Not known"), ({"POST /cart": 103.0}, "`POST /cart` +100 ms without a queue")],
+    [
+        ({}, "Not known"),
+        ({"POST /cart": 203.0, "GET /products": 103.0}, "`POST /cart` +200 ms and `GET /products`"),
+        ({"POST /cart": 103.0}, "`POST /cart` +100 ms without a queue"),
+    ],
 )
 def test_cost_in_an_overload_comes_only_from_a_light_load(reports, answer, light_ms, cost):
     queued_ms = {"POST /cart": 900.0, "POST /checkout": 4_000.0}
@@ -185,6 +190,13 @@ def test_scenarios_limit_that_a_rehearsal_breached_fails_the_memo(sweep):
     )
     assert decision.exit_code is ExitCode.BREACHED
     assert decision.headline.endswith("The application did not meet `app_downtime<1s`.")
+
+
+def test_no_says_what_was_carried(reports, answer):
+    scheduled(reports, 20, {k: BACKLOG | {"achieved_rate": 18.0} for k in (1, 2)})
+    line = answer("--writes-per-s=20").memo.results["Carries the load at k=1"]
+    assert "It completed 18.0 requests/s" in line
+    assert line.endswith("At k=0, it carries that load.")
 
 
 def test_users_rate_is_stated_once(reports, answer):
