@@ -57,7 +57,7 @@ class Health:
             return f"{name} failed with {error}"
         if result.unfinished:
             return f"{count(result.unfinished, 'request')} got no response"
-        return "" if result.fastest_ms else "no request succeeded"
+        return "" if any(part.ok for part in result.operations.values()) else "no request succeeded"
 
 
 def _server_errors(result: TrialResult) -> set[tuple[str, str]]:

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from orchestration.load.contract.behavior import Behavior
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.load.contract.results import (
     MAX_REQUEST_NAMES,
@@ -147,6 +148,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         fastest_ms={"write": 2.0},
         backlogs={"write": (1, 2)},
         tasks=Tasks(users=3, due={"A": 4}, queued=1, busy_share=0.5, pause_s=0.1),
+        behavior=Behavior(start_errors={"login": {"http_429": 1}}, has_state=True),
     )
     second = TrialResult(
         operations={},
@@ -171,6 +173,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         silences={"write": Silence(9.0, 8.0)},
         backlogs={"write": (10, 20)},
         tasks=Tasks(users=30, due={"A": 40, "B": 5}, queued=10, busy_share=0.25, pause_s=0.2),
+        behavior=Behavior(start_errors={"login": {"http_429": 2}}),
     )
     paths = [
         write_process(tmp_path, index, part.to_json()) for index, part in enumerate([first, second])
@@ -183,6 +186,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
     counts, late = [606, 505, 707, 808, 909], [10.0, 12, 13.0, False]
     queues = [33, 44, {"write": 2.0}, {"write": Silence(9.0, 8.0)}, {"write": (11, 22)}]
     queues.append(Tasks(users=33, due={"A": 44, "B": 5}, queued=11, busy_share=0.5, pause_s=0.2))
+    queues.append(Behavior(start_errors={"login": {"http_429": 3}}, has_state=True))
     assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent, 2.0, *queues]
 
 

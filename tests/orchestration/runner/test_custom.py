@@ -313,13 +313,18 @@ class ApplicationDatabase(FakeCluster):
 
 
 def measure(resolve, tmp_path, result, cluster=None):
+    def run_trial(trial, *_):
+        if trial.purpose == "recovery":
+            return good_result()
+        return result() if callable(result) else result
+
     scenario = resolve("locust.py", engine="postgres", followers=1, trials=1)
     run = new_run(tmp_path / "out", scenario)
     outcome = Measurement(
         scenario,
         run,
         group_of({scenario.clusters()[0]: cluster or ApplicationDatabase()}),
-        run_trial=lambda *_: result() if callable(result) else result,
+        run_trial=run_trial,
         progress=Progress(),
     ).execute(in_plan_order)
     return outcome, rows(run.folder)

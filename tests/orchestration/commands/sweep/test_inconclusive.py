@@ -128,7 +128,7 @@ def test_names_that_cannot_be_compared_share_a_row(tmp_path, blocks):
         for k in (0, 1)
     ]
     _, summary, document = reported(tmp_path, rows)
-    added_ms = {name: float(added.split()[0]) for name, _, added in document.table.rows}
+    added_ms = {name: float(added.split()[0]) for name, _, added, _ in document.table.rows}
     assert added_ms.keys() == {*SHOP, OTHER_REQUESTS}
     assert added_ms[OTHER_REQUESTS] == pytest.approx(added_ms["POST /cart"], abs=0.2)
     assert "PUT /1/0/0" in summary.configurations[1].operations
