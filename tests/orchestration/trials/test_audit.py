@@ -37,6 +37,13 @@ def test_writes_that_no_follower_had_make_a_trial_invalid():
     assert reason == Reason(Code.QUORUM_BYPASSED, {"writes": 1_234})
 
 
+def test_a_failed_login_is_the_reason_even_if_it_made_every_request_fail():
+    errors = {"GET /form": {"http_500": 1}, "POST /login": {"http_429": 7}}
+    values = {"name": "POST /login", "error": "http_429", "failed": 7}
+    finding = audit(replace(GOOD, start_errors=errors, samples=0))
+    assert finding == ("invalid", Reason(Code.START_FAILED, values))
+
+
 def test_a_little_stolen_time_is_not_blamed_for_crowded_cores():
     evidence = replace(GOOD, machine=MachineUse(crowded=0.9, stolen=0.01), link_wait_ms=0.0)
     assert audit(evidence)[1].code == Code.CPU_CONTENTION
