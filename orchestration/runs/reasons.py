@@ -90,8 +90,8 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.LOAD_FAILED: _Wording("{text}"),
     Code.START_FAILED: _Wording(
         "{name} failed {failed:time} in on_start ({error}), so not every user sent its usual load",
-        "Users log in anew for each trial, so lift any limit on logins, or use more accounts. If "
-        "the failure is expected, accept it with `catch_response=True`.",
+        "Users log in again for each trial, so remove any limit on logins, or use more accounts. "
+        "If the failure is expected, accept it with `catch_response=True`.",
     ),
     Code.NO_SUCCESS: _Wording("no request succeeded", _READ_LOGS),
     Code.REPLICAS_DIFFER: _Wording("the data on a {follower} differs from the {leader}'s"),
