@@ -7,7 +7,6 @@ The sessions after these are for contributors.
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import shlex
 import shutil
@@ -39,7 +38,6 @@ SUGGESTED_PYTHON = "3.14"  # the newest on which every feature works
 IN_PARALLEL = ("--numprocesses=3", "--dist=worksteal")
 # The extended tests of CI's fixed part wait more than they compute, and their servers are light.
 FIXED_PART_IN_PARALLEL = ("--numprocesses=5", "--dist=worksteal")
-MOST_REPEATED_TESTS = 3
 NO_TESTS_COLLECTED = 5  # an exit code of pytest
 
 # Modules that decide without I/O: tests have to cover every branch.
@@ -350,32 +348,10 @@ def tests_full(session: nox.Session) -> None:
     # Arguments may select tests of only one of the two groups, but not of neither.
     if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
         session.error("No test matches the arguments.")
-    pytest = ("pytest", "--hypothesis-profile=thorough")
-    codes = (0, NO_TESTS_COLLECTED)
-    shared = ("-m", "not alone", *session.posargs)
-    if "--part=fixed" in session.posargs:
-        run_crowded(session, *pytest, *shared)
-    else:
-        run(session, *pytest, *IN_PARALLEL, *shared, success_codes=codes)
-    run(session, *pytest, "-m", "alone", *session.posargs, success_codes=codes)
-
-
-def run_crowded(session: nox.Session, *pytest: str) -> None:
-    """Runs more tests at once than there are cores. A few may fail, if they then pass alone."""
-    cache = session.cache_dir.resolve() / "crowded"
-    pytest = (*pytest, "-o", f"cache_dir={cache}")
-    codes = (0, NO_TESTS_COLLECTED)
-    try:
-        run(session, *pytest, "--cache-clear", *FIXED_PART_IN_PARALLEL, success_codes=codes)
-    except CommandFailed as failure:
-        listed = cache / "v" / "cache" / "lastfailed"
-        failed = json.loads(listed.read_bytes()) if listed.exists() else {}
-        # With any other exit code, some tests have not run.
-        if failure.reason != "Returned code 1" or not 0 < len(failed) <= MOST_REPEATED_TESTS:
-            raise
-        run(session, *pytest, "--last-failed")
-        for test in failed:
-            session.warn(f"Failed beside other tests, and passed alone: {test}")
+    in_parallel = FIXED_PART_IN_PARALLEL if "--part=fixed" in session.posargs else IN_PARALLEL
+    for group in ((*in_parallel, "-m", "not alone"), ("-m", "alone")):
+        arguments = ("--hypothesis-profile=thorough", *group, *session.posargs)
+        run(session, "pytest", *arguments, success_codes=(0, NO_TESTS_COLLECTED))
 
 
 @nox.session

@@ -117,8 +117,7 @@ def test_the_pool_cannot_carry_the_rate_at_k1_and_the_memo_does_not_recommend_it
     assert len(rows) == 2, output
     for row in rows:
         assert row["stamp"] != "ok", output
-        # The pool allows 50 tasks/s on average, but 60 if few checkouts happen to come early.
-        assert row["achieved_rate"] < 72, output
+        assert row["achieved_rate"] < 60, output
     advice = json.loads((tool.home / "reports/advice/advice.json").read_text())
     assert not advice["chosen"]
     if any("unqueued_ms" in row for row in rows):  # lag can hide an overload

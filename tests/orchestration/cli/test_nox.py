@@ -1,10 +1,8 @@
 """nox leaves other environments alone, and lists the sessions for users first."""
 
-import json
 import re
 import runpy
 import sys
-from contextlib import nullcontext
 from pathlib import Path
 from unittest import mock
 
@@ -48,32 +46,6 @@ def test_install_does_not_write_through_a_hard_link(noxfile, tmp_path, cached_te
 
     assert cached.read_text() == cached_text
     assert (packages / installed.read_text()).resolve() == tmp_path.resolve()
-
-
-@pytest.mark.parametrize(
-    ("failures", "exit_codes", "passes"),
-    [(3, [1, 0], True), (1, [1, 1], False), (4, [1], False), (0, [1], False), (1, [2], False)],
-)
-def test_only_a_few_tests_may_fail_in_a_crowd_and_they_are_named(
-    noxfile, tmp_path, failures, exit_codes, passes
-):
-    listed = tmp_path / "crowded/v/cache/lastfailed"
-    listed.parent.mkdir(parents=True)
-    listed.write_text(json.dumps({f"test_{number}": True for number in range(failures)}))
-    codes = iter(exit_codes)
-
-    def run(*_, **__):
-        if code := next(codes):
-            failure = RuntimeError()
-            failure.reason = f"Returned code {code}"
-            raise failure
-
-    session = mock.Mock(cache_dir=tmp_path)
-    run_crowded = noxfile["run_crowded"]
-    run_crowded.__globals__["run"] = run
-    with nullcontext() if passes else pytest.raises(RuntimeError):
-        run_crowded(session, "pytest")
-    assert session.warn.call_count == (failures if passes else 0)
 
 
 def test_sessions_for_users_come_first_as_the_header_says(nox, noxfile):
