@@ -7,6 +7,7 @@ import sys
 
 def main() -> None:
     """Run the command line and exit with its code."""
+    gc.set_threshold(20_000)  # with the default, collections take a tenth of the imports' time
     try:
         # Imported late, so that Ctrl-C during the import prints no traceback.
         from orchestration.cli.exit_codes import run_to_exit_code  # noqa: PLC0415

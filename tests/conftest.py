@@ -23,6 +23,9 @@ settings.register_profile(
 settings.register_profile("quick", settings.get_profile("thorough"), max_examples=25)
 settings.load_profile("quick")
 
+# NumPy and SciPy would each start a thread per core in every process, which spins while it waits.
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+
 # Under nohup, or in the background of a script, some signals are ignored, by all children too: what
 # is to end by Ctrl-C or with its terminal would go on. A terminal's own tests begin without that.
 for name in ("SIGINT", "SIGHUP"):

@@ -38,7 +38,7 @@ def pytest_configure(config):
     config.add_cleanup(state.cleanup)
     os.environ["QUORUMETER_STATE_DIR"] = state.name
     # Child processes import this tree, whatever their working directory.
-    paths = [str(ROOT), os.environ.get("PYTHONPATH")]
+    paths = [str(ROOT), os.environ.get("PYTHONPATH"), str(ROOT / "tests/startup")]
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
 
 

@@ -199,6 +199,8 @@ def test_a_queue_is_bounded_by_dropping_tasks(run, server):
 
 def test_a_task_that_loops_forever_is_refused(run):
     source = """
+    from orchestration.load.measuring import task_observer
+    task_observer.LONGEST_TASK_NS //= 10
     class Looper(HttpUser):
         @task
         def forever(self):
@@ -206,7 +208,7 @@ def test_a_task_that_loops_forever_is_refused(run):
                 self.client.get("/read")
                 time.sleep(0.5)
     """
-    with pytest.raises(LoadgenError, match="The task forever of Looper did not end once in 60 s"):
+    with pytest.raises(LoadgenError, match="The task forever of Looper did not end once in 6 s"):
         run(source, 1, 2)
 
 
