@@ -15,6 +15,7 @@ FORMATS: Final = (
     "with one number per line."
 )
 MAX_TITLE_LINES: Final = 20
+_NAMED_SUMMARIES: Final = 8
 
 
 class _Unit(NamedTuple):
@@ -53,6 +54,12 @@ _VALUE: Final = re.compile(
 )
 _MISSING: Final = re.compile(
     r"|-|\*|nan|n/?a|null|none|lost|time ?out|timed out|#[A-Z/0]+[!?]?", re.IGNORECASE
+)
+# The label of a row that a spreadsheet computed from the others, such as "Max (ms):".
+_SUMMARY: Final = re.compile(
+    r"(?:(?:grand |sub)?totals?|sum|count|average|avg|mean|median|min(?:imum)?|max(?:imum)?"
+    r"|(?:std?|standard)\.? ?dev(?:iation)?|p\d\d(?:\.?\d+)?)(?:[ .:].*)?",
+    re.IGNORECASE,
 )
 _TWO_INTEGERS: Final = re.compile(r"(\d+),\d+(?:\.\d+)?")
 # A median outside this range is more likely in another unit than in milliseconds.
@@ -116,6 +123,8 @@ def _read_rows(rows: list[_Row]) -> Samples:
     if not rows:
         return Samples("an empty file")
     header = rows.pop(0).cells if _is_header(rows[0].cells) else []
+    summaries = _summary_labels(rows)
+    rows = [row for row in rows if row.line not in summaries]
     index = _column(header, rows)
     title = header[index] if header else ""
     cells = [(row.line, row.cells[index] if index < len(row.cells) else "") for row in rows]
@@ -137,7 +146,17 @@ def _read_rows(rows: list[_Row]) -> Samples:
             f"Skipped {count(len(missing), 'row')} without a time, such as {quoted(missing[0])}. "
             "If packets were lost, tail latency will be higher than these times suggest."
         )
+    if summaries:
+        named = series(map(quoted, [*dict.fromkeys(summaries.values())][:_NAMED_SUMMARIES]))
+        samples.skipped.append(f"{count(len(summaries), 'summary row')} ({named})")
     return samples
+
+
+def _summary_labels(rows: Sequence[_Row]) -> dict[int, str]:
+    """Return the labels of the rows that summarize the others, by their lines."""
+    labels = {row.line: cell for row in rows for cell in row.cells if _SUMMARY.fullmatch(cell)}
+    # A monitoring system can label every sample, as with the "Average" of each minute.
+    return labels if len(labels) < len(rows) / 2 else {}
 
 
 def _rows(numbered: Sequence[tuple[int, str]]) -> list[_Row]:

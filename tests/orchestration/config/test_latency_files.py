@@ -159,6 +159,22 @@ def test_title_above_the_header_is_skipped_and_reported(title):
         assert samples.skipped[0].endswith("above the header")
 
 
+@pytest.mark.parametrize(
+    "label", ["Total", "Grand Total", "AVERAGE:", "Max (ms)", "Std. dev.", "p99"]
+)
+@pytest.mark.parametrize("header", ["sample,rtt_ms", "elapsed,value"])
+def test_summary_rows_are_skipped_and_reported(header, label):
+    samples = read_table([header, *lines("{n},{ms}"), f"{label},206.999", "Count,12"])
+    assert (samples.times_ms, samples.warnings) == (TIMES, [])
+    assert samples.skipped == [f"2 summary rows ({label!r} and 'Count')"]
+
+
+@pytest.mark.parametrize("label", ["Average", "max-db"])
+def test_label_of_every_row_is_not_a_summary(label):
+    samples = read_table(["series,rtt_ms", *lines(label + ",{ms}")])
+    assert (samples.times_ms, samples.skipped) == (TIMES, [])
+
+
 @given(st.lists(st.text('0123456789.,;"\t -#e<=ms%:', max_size=12), max_size=14))
 def test_any_text_is_read_or_refused(tmp_path_factory, text_lines):
     try:
