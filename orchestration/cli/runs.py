@@ -256,7 +256,8 @@ def advise(
 
     The command writes a one-page memo that weighs latency against data loss. A `sweep` or an
     `estimate` gives the cost. Drills and `chaos` runs give data loss and downtime, and a `saturate`
-    run adds throughput. RUNS are the folders of these runs. By default, the latest runs are used.
+    run adds throughput. RUNS are the folders of these runs, or the one folder that was their --out.
+    By default, the latest runs are used.
 
     The command exits with code 0 if some k meets the requirements, 99 if none does, and 2 if the
     runs are not sufficient to decide.
@@ -272,8 +273,7 @@ def advise(
         writes_per_s=writes_per_s or in_file.rate_per_s,
         requirements=tuple(limit for text in require if text for limit in parse(text, "--require")),
     )
-    root = (out or DEFAULT_OUT).resolve()
-    return advise_command.run(runs, root, conditions, in_file, is_quiet=is_quiet, is_json=is_json)
+    return advise_command.run(runs, out, conditions, in_file, is_quiet=is_quiet, is_json=is_json)
 
 
 @command(

@@ -140,6 +140,7 @@ def read_drill(path: Path) -> Drill:
     return Drill(drill.manifest, drill_results.summarise(drill), readings)
 
 
+_MANIFESTS: Final = "*/*/manifest.json"
 _READERS: Final[Mapping[str, Callable[[Path], AnyRun]]] = {
     folder.SWEEP: read_run,
     folder.ESTIMATE: read_estimate,
@@ -163,9 +164,14 @@ def read_named(paths: Sequence[Path]) -> dict[Path, AnyRun]:
     return {path: runs[path] for path in (*rehearsals, *runs)}
 
 
+def holds_runs(path: Path) -> bool:
+    """Whether this is a folder that a command received as --out, rather than one run."""
+    return not (path / "manifest.json").exists() and any(path.glob(_MANIFESTS))
+
+
 def read_all(root: Path) -> tuple[dict[Path, AnyRun], dict[Path, UsageError]]:
     """Return the runs below a root, newest first, and the folders that cannot be read."""
-    manifests = sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name)
+    manifests = sorted(root.glob(_MANIFESTS), key=lambda path: path.parent.name)
     # A folder beside a manifest is part of the shipped example, which was measured elsewhere.
     paths = [
         path.parent for path in reversed(manifests) if not (path.parents[1] / path.name).exists()
