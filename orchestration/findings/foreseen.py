@@ -66,12 +66,16 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
         operation = threshold.operation or scenario.headline
         needed = samples_for(threshold.quantity)
         requests = requests_needed(needed, shares.get(operation, 1.0), scenario.arrivals)
-        if (needed_s := requests / scenario.rate_per_s / scenario.trials) > scenario.duration_s:
+        # Trials pool their requests, but each starts its schedule again, and so needs a whole one.
+        per_trial = max(requests / scenario.trials, 1)
+        if (needed_s := per_trial / scenario.rate_per_s) > scenario.duration_s:
             noun = nouns_of(operation).plural if needed > 1 else nouns_of(operation).singular
-            yield (
-                f"{risk}, because the {threshold.quantity} requires {needed:,} {noun} at each k. "
-                f"Pass --duration {math.ceil(needed_s)}s or more."
+            cause = (
+                f"the {threshold.quantity} requires {needed:,} {noun} at each k"
+                if per_trial > 1
+                else "a trial can end before any request is due"
             )
+            yield f"{risk}, because {cause}. Pass --duration {math.ceil(needed_s)}s or more."
 
 
 def link_waits(scenario: Scenario) -> list[QuorumWait]:

@@ -209,6 +209,7 @@ _REMEDIES: Final[Mapping[Value | None, str]] = {
     "runner.quit() or StopTest from it.",
     "blocking": "The locustfile blocks Locust's event loop, so its users wait for each other. Use "
     "a client library that cooperates with gevent.",
+    "idle": "No request started after the warm-up. Increase --duration.",
     "stall": "The trial ended during a stall. Increase --duration, or give pgbench more clients.",
     "clients": "Add --client with a larger number to --pgbench-options.",
     "conflicts": "They were deadlocks or serialization failures. To retry them, add --max-tries 20 "

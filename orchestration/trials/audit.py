@@ -195,7 +195,7 @@ def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
             {"cause": "quit"} if evidence.is_custom else {},
         )
     if evidence.samples == 0:
-        return "invalid", Reason(Code.NO_SUCCESS)
+        return "invalid", Reason(Code.NO_SUCCESS, {} if evidence.offered else {"cause": "idle"})
     if evidence.parity == "mismatch":
         return "invalid", Reason(Code.REPLICAS_DIFFER)
     if evidence.parity == "error" and not evidence.lacks_followers:

@@ -358,3 +358,10 @@ def test_use_of_the_cores_decides_if_waits_are_unknown(crowded, link_wait_ms, se
     machine_use = MachineUse(crowded=crowded)
     evidence = replace(GOOD, machine=machine_use, link_wait_ms=link_wait_ms, **latencies)
     assert audit(evidence)[0] == status
+
+
+@pytest.mark.parametrize(("offered", "remedy"), [(0, "--duration"), (5, "log")])
+def test_trial_without_a_success_points_to_the_logs_only_if_it_had_requests(offered, remedy):
+    _, reason = audit(replace(GOOD, offered=offered, samples=0))
+    assert reason.code == Code.NO_SUCCESS
+    assert remedy in reason.remedy
