@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 import psutil
 
 from orchestration.analysis.pilot import LIMIT, Choice, Step, decide
-from orchestration.findings.full_machine import FULL_SHARE
 from orchestration.runs.pilot import Pilot
 from orchestration.system.machine import machine
 from orchestration.text import exact
@@ -25,6 +24,8 @@ if TYPE_CHECKING:
     from orchestration.commands.chaos.plan import ChaosPlan, ChaosRequest
 
 LOWER_RATES_PER_S: Final = (500.0, 250.0, 100.0, 50.0, 25.0)
+# It decides the default rate, so it must not follow the limit of `findings.full_machine`.
+MOST_CPU_SHARE: Final = 0.8
 STEP_S: Final = 1.0
 
 
@@ -47,7 +48,7 @@ def choose_rate(default_per_s: float, cpu_share_at: Callable[[float], float]) ->
     """Return the highest rate that leaves enough of the cores idle."""
     strains: list[float] = []
     while isinstance(step := decide((default_per_s, *LOWER_RATES_PER_S), 1, strains), Step):
-        strain = cpu_share_at(step.rate_per_s) / FULL_SHARE
+        strain = cpu_share_at(step.rate_per_s) / MOST_CPU_SHARE
         # Once the cores are used up, their use no longer shows how much too high the rate is.
         strains.append(strain if strain <= LIMIT else math.inf)
     return step

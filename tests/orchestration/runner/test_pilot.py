@@ -196,7 +196,10 @@ def test_only_what_a_lower_rate_can_cure_is_strain(fields, strain):
     assert strain_of(row) == pytest.approx(strain)
 
 
-@pytest.mark.parametrize(("cores_per_request", "rate"), [(0.0003, 1_000), (0.01, 50), (1.0, 25)])
+@pytest.mark.parametrize(
+    ("cores_per_request", "rate"),
+    [(0.0003, 1_000), (0.00079, 1_000), (0.00081, 500), (0.01, 50), (1.0, 25)],
+)
 def test_chaos_leaves_a_fifth_of_the_cores_idle(cores_per_request, rate):
     assert choose_rate(1_000.0, lambda at: min(at * cores_per_request, 1.0)).rate_per_s == rate
 
