@@ -78,10 +78,18 @@ def ack_meaning_in(manifest: Manifest, ack: str = "") -> str:
     return ack_meaning(ack or manifest.ack, manifest.engine)
 
 
-def load(row: TrialRow, noun: str = "request") -> str:
+def fixed_rate(rate_per_s: float, unit: str, arrivals: str, *details: str) -> str:
+    """Return "12 tasks/s (random arrivals)". Those queue more than evenly spaced ones."""
+    if arrivals == "poisson":
+        details = (*details, "random arrivals")
+    return f"{exact(rate_per_s)} {unit}" + (f" ({', '.join(details)})" if details else "")
+
+
+def load(row: TrialRow, noun: str = "request", *details_of_rate: str) -> str:
     """Return how the load was offered: "100 requests/s"."""
     if row.rate is not None:
-        return f"{exact(row.rate)} {plural('task' if row.tasks else noun)}/s"
+        unit = f"{plural('task' if row.tasks else noun)}/s"
+        return fixed_rate(row.rate, unit, row.arrivals, *details_of_rate)
     if row.users is not None:
         return f"{count(row.users, 'client')} (closed loop)"
     return "closed loop"

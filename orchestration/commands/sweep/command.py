@@ -189,7 +189,7 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
 
 def _describe_plan(scenario: Scenario, pilot: Pilot | None) -> Iterator[str]:
     load = (
-        f"{exact(scenario.rate_per_s)} {scenario.rate_unit} (open loop)"
+        wording.fixed_rate(scenario.rate_per_s, scenario.rate_unit, scenario.arrivals, "open loop")
         if scenario.rate_per_s is not None
         else f"{count(scenario.users or 1, 'client')} (closed loop)"
     )

@@ -195,11 +195,12 @@ def _let_users_select_closed_loop(options: Namespace) -> None:
     """A fixed rate needs one user per load process, and any more would change nothing."""
     processes = options.expect_workers or 1  # --processes also sets it
     if (options.num_users or 0) > processes and not getattr(options, "is_rate_chosen", True):
-        options.rate = 0.0
-        logger.info(
-            "--users selects a closed loop, in which each user waits for each response. For a "
-            "fixed number of requests per second, pass --rate."
+        logger.warning(
+            "--users selects a closed loop, in which the users send requests without a rate limit. "
+            "For the fixed rate that was the default up to version 0.6.0, pass --rate 100. To keep "
+            "the closed loop without this warning, pass --rate 0."
         )
+        options.rate = 0.0
 
 
 def _fill_form(environment: Environment, web_ui: WebUI) -> dict[str, Any]:

@@ -228,6 +228,14 @@ def test_other_databases_have_no_default_host(arguments, tmp_path):
 
 
 @pytest.mark.extended  # it starts Locust
+def test_users_without_a_rate_get_a_warning_that_names_the_former_default(tmp_path):
+    (tmp_path / "mine.py").write_text(SETTINGS.format(body=""))
+    done = locust("-f", "mine.py", "--headless", "-u", "10", "-L", "WARNING", folder=tmp_path)
+    assert "without a rate limit" in done.stderr
+    assert "pass --rate 100." in done.stderr
+
+
+@pytest.mark.extended  # it starts Locust
 def test_rate_counts_as_chosen_wherever_it_is_set(tmp_path):
     """Even if it equals the default."""
     assert settings_of(tmp_path, "-u", "5")[1] == "0.0"

@@ -5,6 +5,8 @@ import re
 import msgspec
 import pytest
 
+from orchestration.cli.main import run as run_command
+from orchestration.commands.sweep.derived import footnote
 from orchestration.commands.sweep.results import summarise
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from tests.orchestration.commands.sweep.statuses import stamped
@@ -87,3 +89,11 @@ def test_sentence_waits_for_a_k_that_was_not_reached(make_run):
     rows, planned = simulated.sweep([0, 5, 2], trials=1), {"quorums": [*range(6)]}
     summary = summarise(make_run(rows, status="interrupted", scenario=planned))
     assert (summary.main_k, summary.guarantees) == (None, [])
+
+
+@pytest.mark.parametrize("arrivals", ["constant", "poisson"])
+def test_descriptions_of_the_load_name_random_arrivals(make_run, capsys, arrivals):
+    run = make_run([row | {"arrivals": arrivals} for row in simulated.sweep([0, 3])])
+    assert run_command(["sweep", "--rate", "12", "--arrivals", arrivals, "--dry-run"]) == 0
+    for text in (summarise(run).sentence, footnote(run), capsys.readouterr().out):
+        assert ("random arrivals" in text) == (arrivals == "poisson"), text
