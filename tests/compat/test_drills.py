@@ -22,14 +22,16 @@ def folder(tmp_path):
     return shutil.copytree(STORED, tmp_path / RUN, ignore=shutil.ignore_patterns("summary.json"))
 
 
-def assert_contains(new, old):
+def assert_contains(new, old, rel=0):
     """Fields may be added, and sentences reworded."""
     if isinstance(old, dict):
         for name in old.keys() - {"sentence"}:
-            assert_contains(new[name], old[name])
+            assert_contains(new[name], old[name], rel)
     elif isinstance(old, list):
         for new_item, old_item in zip(new, old, strict=True):
-            assert_contains(new_item, old_item)
+            assert_contains(new_item, old_item, rel)
+    elif rel and isinstance(old, float):
+        assert new == pytest.approx(old, rel=rel)
     else:
         assert new == old
 
@@ -70,6 +72,12 @@ def test_rehearsal_with_the_applications_writes_keeps_its_results(reported):
     for fault in old["faults"]:
         if fault["fault"] in {"crash", "read-only", "dead-host"}:
             fault["app_duplicates"] = None
+    assert_contains(new, old)
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_drill_with_server_identities_keeps_its_results(reported):
+    old, new = reported("e9b54c1c/drill.zip")
     assert_contains(new, old)
 
 

@@ -1,10 +1,10 @@
-"""Plugins and locustfiles written for 0.4.0 import these modules."""
+"""Plugins and locustfiles written for 0.4.0 or 0.7.0 import these modules."""
 
 import subprocess
 import sys
 from pathlib import Path
 
-MODULES = Path(__file__).with_name("d3518381") / "modules.txt"
+LISTS = sorted(Path(__file__).parent.glob("*/modules.txt"))
 # Locust comes first, because it patches the standard library.
 PROGRAM = """
 import locust, importlib, sys
@@ -21,5 +21,5 @@ assert (orchestration.engines.engine.Engine, spec.ClusterSpec) == (Engine, Clust
 
 
 def test_every_module_of_engines_and_load_is_importable_under_its_old_name():
-    names = MODULES.read_text(encoding="utf-8").split()
+    names = [name for path in LISTS for name in path.read_text(encoding="utf-8").split()]
     subprocess.run([sys.executable, "-c", PROGRAM, *names], check=True)

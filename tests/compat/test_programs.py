@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
 
+import click
 import pytest
 
 from orchestration.cli.main import cli, run
@@ -124,16 +125,16 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
 
 
 @pytest.mark.parametrize(
-    "version", ["b25db94", "7f12491", "af77791e", "31069aee", "d3518381", "28a35b7f", "f8e61800"]
+    "version",
+    ["b25db94", "7f12491", "af77791e", "31069aee", "d3518381", "28a35b7f", "f8e61800", "e9b54c1c"],
 )
 def test_every_option_is_there_with_its_values(version):
     """By what `--help` of each command said."""
     for line in (HERE / version / "options.txt").read_text("utf-8").splitlines():
         name, option, *values = line.split()
         command = cli if name == "quorumeter" else cli.commands[name]
-        parameters = {word: param for param in command.params for word in param.opts} | {
-            "--help": None
-        }
+        context = click.Context(command, parent=click.Context(cli, **cli.context_settings))
+        parameters = {word: param for param in command.get_params(context) for word in param.opts}
         typed = [f"{option}={value}" for value in values] or [option]
         for word in renamed.arguments(typed, parameters, {}):
             today, _, value = word.partition("=")

@@ -31,6 +31,7 @@ from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, wait_until
+from tests.compat.test_drills import assert_contains
 from tests.orchestration.commands.sweep.unmeasured import measure_nothing
 
 pytestmark = pytest.mark.usefixtures("no_charts")
@@ -185,6 +186,19 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
         assert name in new, "a program of the first version reads it"
     is_first = before["schema"] == 1
     assert any("today p99 takes 1,000" in note for note in new["notes"]) == is_first
+
+
+@pytest.mark.parametrize(
+    ("name", "file", "results"),
+    [("shop", "summary.json", "cells"), ("shop-saturate", "saturation.json", "results")],
+)
+def test_a_report_keeps_the_results_of_an_application(name, file, results, tmp_path, capsys):
+    shutil.unpack_archive(HERE / "e9b54c1c" / f"{name}.zip", tmp_path / name)
+    old = json.loads((tmp_path / name / file).read_bytes())
+    new = printed(capsys, "report", tmp_path / name)
+    assert new.keys() >= old.keys()
+    assert new["verdict"] == old["verdict"]
+    assert_contains(new[results], old[results], rel=1e-6)
 
 
 def test_a_report_keeps_what_a_search_has_found(stored, capsys):

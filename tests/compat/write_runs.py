@@ -5,7 +5,7 @@ released version is installed::
 
     RELEASE/.nox/dev/bin/python tests/compat/write_runs.py COMMIT PART...
 
-The parts are ``runs``, ``options``, ``estimate`` and ``rehearsal``.
+The parts are ``runs``, ``options``, ``estimate``, ``rehearsal``, ``modules`` and ``examples``.
 """
 
 import json
@@ -150,7 +150,27 @@ def record_runs(target):
     (target / "cluster.json").write_text(background_cluster())
 
 
+def record_modules(target):
+    """Lists the modules that a plugin or a locustfile can import."""
+    package = Path(orchestration.__file__).parent
+    names = (
+        ".".join(path.relative_to(package.parent).with_suffix("").parts)
+        for folder in ("engines/interface", "engines/base", "load/contract", "load/drivers")
+        for path in sorted((package / folder).glob("[!_]*.py"))
+    )
+    (target / "modules.txt").write_text("".join(f"{name}\n" for name in names))
+
+
+def record_examples(target):
+    """Keeps real runs that were shipped with the release, because the next one replaces them."""
+    examples = Path(orchestration.__file__).parents[1] / "reports" / "example"
+    for name in ("drill", "shop", "shop-saturate"):
+        archive(examples / name, target / f"{name}.zip")
+
+
 PARTS = {
+    "modules": record_modules,
+    "examples": record_examples,
     "runs": record_runs,
     "options": record_options,
     "estimate": record_estimate,
