@@ -1,9 +1,12 @@
 """The API across six real processes; `tests/kv_app/api` tests each call in isolation."""
 
+from operator import itemgetter
+
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kv_app.replica.state import bucket_of
+from tests.cluster.nodes import wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -105,3 +108,68 @@ def test_leader_shows_what_its_followers_hold(cluster):
         for node in cluster.followers
     }
     assert "api-status" in shown[cluster.followers[0].url]["versions"]
+
+
+def test_unequal_followers_are_shown_and_merged_by_a_promotion(make_cluster):
+    """Writes 3 to 6 of 7 stay in transit to the first follower, and the last to the third."""
+    cluster = make_cluster(3, 1, REQUEST_TIMEOUT="60", HEARTBEAT_TIMEOUT_S="60")
+    cluster.wait_connected()
+    first, second, third = cluster.followers
+
+    def get(node, path):
+        return cluster.client.get(f"{node.url}/{path}").json()
+
+    def promote(**body):
+        return cluster.client.post(f"{first.url}/admin/promote", json=body).json()
+
+    for keys, slow in (("ab", []), ("cdef", [first]), ("g", [third])):
+        links = {node.url: {"delay_ms": [3_000_000]} for node in slow}
+        cluster.admin("delays", min_delay_ms=0, max_delay_ms=0, links=links).raise_for_status()
+        for key in keys:
+            cluster.put(key, "x").raise_for_status()
+    position = itemgetter("contiguous", "max_seq", "holes")
+    positions = [(2, 7, 4), (7, 7, 0), (6, 6, 0)]
+    wait_until(
+        lambda: [*map(position, cluster.links()["links"].values())] == positions,
+        "all acknowledgments",
+        60,
+    )
+
+    status, digests = (
+        get(cluster.leader, f"admin/{path}") for path in ("replica-status", "digests")
+    )
+    previewed = {node["url"]: node for node in promote(dry_run=True)["nodes"]}
+    for node, keys, expected in zip(
+        cluster.followers, ("abg", "abcdefg", "abcdef"), positions, strict=True
+    ):
+        assert status["followers"][node.url] == get(node, "dump") == dict.fromkeys(keys, "x")
+        for view in (status["positions"][node.url], get(node, "admin/status"), previewed[node.url]):
+            assert (view["node_id"], position(view)) == (node.name, expected)
+        assert itemgetter("contiguous", "max_seq", "keys")(digests[node.url]) == (
+            *expected[:2],
+            len(keys),
+        )
+
+    urls = [node.url for node in cluster.followers]
+    refusal = promote(members=urls[:2])["error"]
+    assert itemgetter("reason", "sealed", "required")(refusal) == ("too_few_followers", 2, 3)
+    promoted = promote(members=urls, write_quorum=2)
+    assert sorted(promoted.pop("sealed")) == sorted(urls)
+    assert promoted == {
+        "epoch": 2,
+        "leader": "follower1",
+        "required": 3,
+        "entries": 7,
+        "holes_filled": 0,
+        "write_quorum": 2,
+        "may_have_lost": "",
+    }
+    assert get(first, "admin/quorum") == {"write_quorum": 2, "followers": 3}
+    assert get(first, "dump") == status["leader"]
+    assert itemgetter("role", "epoch", "durable")(get(first, "health")) == ("leader", 2, False)
+    role = itemgetter("base_epoch", "is_open", "is_led", "leader_url", "write_quorum")
+    wait_until(
+        lambda: role(get(second, "admin/status")) == (2, False, True, first.url, 2),
+        "follower2 follows",
+        60,
+    )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
@@ -142,7 +143,7 @@ def test_replicas_are_shown_one_after_another_and_in_parts(make_network):
         status = json.loads(shown)
         assert status["leader"] == {"a": "x" * 1000}
         assert status["followers"] == {
-            link.url: {"a": host} for link, host in zip(leader.links, asked, strict=True)
+            f"http://{host}:1": {"a": host} for host in ("f1", "f2", "f3")
         }
         assert status["positions"].keys() == status["followers"].keys()
         assert (status["epoch"], status["last_seq"], status["stable_seq"]) == (1, 1, 1)
@@ -226,6 +227,34 @@ def serve_leader(check, network, write_quorum):
     """Runs a test with a leader of all followers of a network."""
     urls = tuple(network.followers)
     serve(check, follower_urls=urls, write_quorum=write_quorum, reconnect_max_s=0.01)
+
+
+def test_each_follower_has_its_own_progress(make_network):
+    network = make_network(3)
+    network[2].is_durable = True
+
+    async def check(client):
+        await wait_ready(client)
+        await until(lambda: all(link.counts for link in leader_of(client).links))
+        writes = [asyncio.create_task(client.put("/kv/a", json={"value": "1"})) for _ in range(9)]
+        for number, ranges in {1: [(1, 2), (7, 8)], 2: [(1, 5)], 3: [(3, 3)]}.items():
+            await network[number].client.has_sent(9)
+            for first, last in ranges:
+                network[number].client.acknowledge(first, last)
+        await set_link(client, "f3", "down")
+
+        shown = (await client.get("/admin/links")).json()
+        assert (shown["last_seq"], shown["stable_seq"]) == (9, 5)
+        fields = itemgetter("node_id", "contiguous", "max_seq", "holes", "durable", "connected")
+        assert {url: fields(link) for url, link in shown["links"].items()} == {
+            "http://f1:1": ("f1", 2, 8, 4, False, True),
+            "http://f2:1": ("f2", 5, 5, 0, True, True),
+            "http://f3:1": ("f3", 0, 3, 2, False, False),
+        }
+        network[2].client.acknowledge(6, 9)
+        await asyncio.gather(*writes)
+
+    serve_leader(check, network, write_quorum=1)
 
 
 def test_link_that_is_cut_counts_for_nothing_at_once_and_stays_down(make_network):

@@ -37,7 +37,7 @@ async def test_absent_follower_is_tried_for_ever(make_network):
     network[1].is_reachable = False
     leader = network.make_leader(write_quorum=0)
     leader.start()
-    await until(lambda: network[1].attempts >= 5)
+    await until(lambda: network[1].attempts >= 15)  # too many for the default RECONNECT_MAX_S
     assert leader.links[0].detail == "nobody listens there"
     network[1].is_reachable = True
     await until(lambda: leader.links[0].is_connected)
