@@ -17,6 +17,7 @@
 - ``two-stage`` copies each order at once, and again after nine seconds.
 - ``deleting`` is careful, and deletes every fifth order again.
 - ``queue`` is careful, and leaves each order to a ``worker``, which it replaces every two seconds.
+- ``idle-queue`` is careful. After an outage, it works on its queue only once the orders stop.
 - ``unwatched-queue`` starts one ``mortal-worker``, which exits at its first error.
 
 The log gets the time of each order that succeeded. LOG.lost gets the values that ``late`` could not
@@ -40,6 +41,7 @@ import pymysql
 STYLE, PORT, LOG = sys.argv[1:]
 IS_CAREFUL = STYLE not in {"naive", "fragile", "elsewhere", "late"}
 READ_ONLY = {"25006", 1290}
+FINISH_JOBS = "WITH done AS (DELETE FROM jobs RETURNING note) INSERT INTO orders TABLE done"
 STAGE_DELAYS_S = {"replaying": [0], "slow": [3], "two-stage": [0, 9]}
 
 
@@ -93,6 +95,7 @@ class Pool:
 
 
 WRITES = Pool()
+HAS_NEW_ORDER = threading.Event()
 READS = Pool() if STYLE == "split" else WRITES
 
 
@@ -125,6 +128,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         note = self.path.partition("?")[2]
+        HAS_NEW_ORDER.set()
         if STYLE == "late":
             self._respond(has_worked=True)
             if not store(note):
@@ -149,9 +153,17 @@ class Server(ThreadingHTTPServer):
 def work(seconds):
     end_s = time.monotonic() + seconds
     while time.monotonic() < end_s:
-        move = "WITH done AS (DELETE FROM jobs RETURNING note) INSERT INTO orders TABLE done"
-        WRITES.execute(move)
+        WRITES.execute(FINISH_JOBS)
         time.sleep(0.2)
+
+
+def work_when_idle():
+    pool = Pool(size=1)
+    while pool.execute(FINISH_JOBS):
+        time.sleep(0.2)
+    while HAS_NEW_ORDER.wait(6):
+        HAS_NEW_ORDER.clear()
+    work(3600)
 
 
 def send_orders():
@@ -196,6 +208,8 @@ for stage_and_delay in enumerate(STAGE_DELAYS_S.get(STYLE, ())):
     threading.Thread(target=copy_orders, args=stage_and_delay, daemon=True).start()
 if STYLE == "queue":
     threading.Thread(target=replace_workers, daemon=True).start()
+if STYLE == "idle-queue":
+    threading.Thread(target=work_when_idle, daemon=True).start()
 if STYLE == "unwatched-queue":
     threading.Thread(target=run_worker, args=["mortal-worker"], daemon=True).start()
 Server(("127.0.0.1", int(PORT)), Handler).serve_forever()

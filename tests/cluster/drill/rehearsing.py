@@ -69,10 +69,14 @@ class Rehearsal:
         summary = json.loads((run_folder(self.out) / "summary.json").read_text())
         return {result["fault"]: result for result in summary["faults"]}
 
+    def lines(self, name):
+        """The records of a file in the folder of the only fault."""
+        (path,) = run_folder(self.out).glob(f"faults/*/{name}")
+        return [*map(json.loads, path.read_text().splitlines())]
+
     def own_values(self, fate):
         """The values that the application has logged as "lost" or "twice", and Locust as stored."""
-        (log,) = self.out.glob("*/2*/faults/*/application/requests.jsonl")
-        lines = map(json.loads, log.read_text().splitlines())
+        lines = self.lines("application/requests.jsonl")
         acknowledged = {line.get("stored") for line in lines if "error" not in line}
         return acknowledged & {*Path(f"{self._log}.{fate}").read_text().split()}
 

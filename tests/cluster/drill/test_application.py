@@ -121,6 +121,12 @@ def test_checking_pool_fails_only_during_the_outage(fail_over):
     assert (outages[0]["k"], outages[-1]["k_after"]) == (1, 0)
     assert 0 < orders_of(drill)["errors_until_s"] < outages[-1]["end_s"] - outages[0]["start_s"] + 2
 
+    limits = f"downtime<2m and lost=0 and app_errors<{len(shop.orders) + 100}"
+    done = drill.run_later("advise", "--out", drill.out, "--require", limits, "--json")
+    advice = json.loads(done.stdout)
+    assert (done.returncode, advice["chosen"]) == (0, {"postgres": 1}), done.stderr
+    assert "and the application for" in (drill.out / "advice/summary.md").read_text("utf-8")
+
 
 @pytest.mark.usefixtures("no_charts_in_commands")
 def test_retrying_application_is_down_without_an_error(fail_over):
@@ -191,12 +197,15 @@ def test_failure_of_a_standby_passes_with_users_that_start_gradually(start, serv
     options = ("--trigger", "exit 0", "--settle", 3, "--expect", "no-failover", "--spawn-rate", 4)
     slow_start = LOCUSTFILE.replace('post("/login")', 'post("/login"); time.sleep(3)')
     options += ("--require", "downtime<1m and lost=0 and app_errors=0")
-    _, drill = start("checking", *options, users=f"import time\n{slow_start}")
+    options += ("--locust-options", "--exclude-tags icons")
+    tagged = slow_start.replace("def icon", '@locust.tag("icons")\n    def icon')
+    _, drill = start("checking", *options, users=f"import locust, time\n{tagged}")
     drill.wait_for_output("running the trigger")
     servers.crash(1)
     assert drill.wait() == 0
     lines = drill.lines("application/requests.jsonl")
     logins_ns = [line["start_ns"] for line in lines if line.get("is_setup")]
+    assert {line["name"] for line in lines if "name" in line} == {"POST /login", "POST /orders"}
     assert len(logins_ns) == 8
     assert min(logins_ns) + 10**9 / 2 < max(logins_ns)
     assert drill.summary["rounds"][0]["start_ns"] - min(logins_ns) >= (3 + 2 + 5) * 10**9

@@ -5,6 +5,7 @@ import shlex
 import subprocess
 import sys
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
@@ -19,6 +20,7 @@ from tests.cluster.drill.proxies import HAPROXY, running_haproxy
 from tests.cluster.nodes import http_client
 from tests.features import require_disk
 from tests.orchestration.clusters import described
+from tests.orchestration.report.junit_files import parse
 
 # ruff: noqa: F811 - pytest passes the imported fixture
 
@@ -185,14 +187,22 @@ def test_crash_of_the_background_clusters_leader_is_measured(tool, quorumeter):
     assert tool.run("up", "--followers", "3", "--k", "2", "--delay", "0").returncode == 0
     try:
         url = json.loads(quorumeter("status", "--json").out)["leader_url"]
-        trigger = ("--trigger", advice.KV_CRASH.replace("quorumeter", COMMAND), "--settle", "1")
-        required = ("--require", "downtime<5m and lost=0")
+        # Writes resume before this trigger ends, and --settle is above its default.
+        command = advice.KV_CRASH.replace("quorumeter", COMMAND) + " && sleep 2"
+        trigger = ("--trigger", command, "--settle", "12", "--rate", "10")
+        required = ("--expect", "failover", "--require", "downtime<5m", "--require", "lost=0")
         result = quorumeter("drill", url, *trigger, *required, "--yes", "--out", "out")
     finally:
         quorumeter("down")
     summary = latest_summary()
     assert (result.code, summary["failovers"], summary["result"]) == (0, 1, "passed"), result
     assert "a new server (127.0.0.1:" in result.err
+    assert summary["duration_s"] - summary["rounds"][0]["end_ns"] / 1e9 > 11
+    assert summary["acknowledged"] < 20 * summary["duration_s"]
+    verdict, *limits = parse(Path("out/latest/junit.xml").read_bytes()).iter("testcase")
+    assert [case.get("name") for case in limits] == ["downtime<5m", "lost=0"]
+    assert not any(map(len, (verdict, *limits)))
+    assert "passed: lost=0" in Path("out/latest/summary.md").read_text("utf-8")
 
 
 def test_each_round_fails_over_and_a_breach_exits_with_99(make_cluster, quorumeter):
@@ -200,10 +210,15 @@ def test_each_round_fails_over_and_a_breach_exits_with_99(make_cluster, quorumet
     cluster.wait_connected()
     trigger = f"{COMMAND} failover --node {cluster.leader.url} --to follower$QUORUMETER_ROUND --yes"
     options = ("--trigger", trigger, "--times", "2", "--settle", "1", "--require", "downtime<1us")
+    options += ("--expect", "no-failover")
     result = quorumeter("drill", cluster.leader.url, *options, "--yes", "--out", "out", "--json")
     summary = json.loads(result.out)
     assert (result.code, summary["failovers"], summary["lost"]) == (99, 2, 0), result.err
     assert [round_["exit_code"] for round_ in summary["rounds"]] == [0, 0]
+    assert "the primary changed despite --expect no-failover" in summary["doubts"]
+    for number in (1, 2):
+        log = Path(f"out/latest/trigger-{number}.log").read_text("utf-8")
+        assert f"New leader: follower{number}" in log
     assert not drill_keys(cluster, cluster.followers[1].url)
 
 

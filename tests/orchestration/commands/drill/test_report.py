@@ -8,6 +8,7 @@ from xml.etree import ElementTree as ET
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import structs
 
 from orchestration.commands.drill import records, report
 from orchestration.commands.drill.results import summarise
@@ -292,3 +293,30 @@ def test_ranges_behave_as_sets(numbers, others):
     assert {number for number in range(22) if records.contains(ranges, number)} == numbers
     difference = records.difference(ranges, scripted.ranges(others))
     assert [*difference] == scripted.ranges(numbers - others)
+
+
+@pytest.mark.parametrize(
+    ("part", "fields", "text"),
+    [
+        ("outage", {"k": 2, "k_after": 1}, "k=1 instead of k=2"),
+        ("outage", {"k": 2, "k_after": 1}, "synchronous at the start; k=1 at the end"),
+        ("outage", {"unknown": 7, "committed": 3}, "7 writes got no acknowledgment; 3 committed"),
+        ("outage", {"is_unreplicated": True}, "table was not replicated"),
+        ("drill", {"suspects": ["db3"]}, "A listed server (db3) accepts writes"),
+        ("drill", {"skipped_hosts": ["timed_out"]}, "The drill skipped a host (timed out)"),
+        ("drill", {"lost": 4}, "No outage explains the loss of 4 writes"),
+        ("drill", {"reappeared": 5}, "5 acknowledged writes went missing"),
+        ("drill", {"paused_s": 6.0}, "starved of CPU time for 6.00 s"),
+        ("reader", {"on_leader": 100}, "100 reads went to the primary"),
+    ],
+)
+def test_each_finding_reaches_the_page(tmp_path, part, fields, text):
+    reads = {"writes": 100, "stale": 0, "visible_ms": {0: 100}}
+    run = Simulation([Incident()]).save(tmp_path, reads=reads, replication="synchronous")
+    summary = summarise(run)
+    assert text not in media.page(report.document(run, summary))
+    if part == "outage":
+        fields = {"outages": [structs.replace(summary.outages[0], **fields)]}
+    elif part == "reader":
+        fields = {"reader": structs.replace(summary.reader, **fields)}
+    assert text in media.page(report.document(run, structs.replace(summary, **fields)))

@@ -1,6 +1,7 @@
 """The results, reports and comparisons of simulated rehearsals."""
 
 import json
+import shutil
 from pathlib import Path
 from unittest.mock import MagicMock
 from xml.etree import ElementTree as ET
@@ -18,7 +19,7 @@ from orchestration.commands.rehearsal.watch import Watch
 from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Response, Waiting
 from orchestration.runner.application import ApplicationError
 from orchestration.runner.index import find_runs
-from tests.orchestration.commands.drill.scripted import ns
+from tests.orchestration.commands.drill.scripted import add_application, ns
 from tests.orchestration.commands.rehearsal.simulated import (
     FOREVER_S,
     STUCK,
@@ -379,3 +380,59 @@ def test_reads_are_judged_only_by_those_that_were_sent(full, last, fails):
         expected = "stopped", pytest.approx(full / 10 - 10)
     lines.sort(key=lambda line: line.end_ns)
     assert results.judge_reads(lines, ns(10), ns(15)) == expected
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_each_fault_is_reported_with_its_own_figures(tmp_path):
+    behaviors = {
+        "crash": storing(down_s=7),
+        "read-only": storing(lost=3, duplicates=1, down_s=9, lost_s=1),
+        "dead-host": storing(lost=2, duplicates=3, down_s=FOREVER_S, stranded=6, lost_s=2),
+    }
+    folder = save(tmp_path / "rehearsal" / "1", behaviors, require="app_downtime<8s")
+    assert run(["report", str(folder)]) == 1
+    page = (folder / "report.md").read_text("utf-8")
+    for text in (
+        "The application lost 5 acknowledged writes and stored 4 writes twice.",
+        "The database lost 30 acknowledged writes.",
+        "did not recover from 1 of 3 faults. A requirement was not met in read-only and dead-host.",
+        "| crash | 5.10 s | 7.10 s | all 200 stored |",
+        "| read-only | 5.10 s | 9.10 s | 3 of 200 lost, 1 of 200 stored twice |",
+        "| dead-host | 5.10 s | did not recover within 25 s: every `POST /orders` fails |",
+        "read-only: The database lost 10 of the rehearsal's own writes.",
+        "read-only: 3 of 200 acknowledged `POST /orders` did not reach `orders`, such as `first`",
+        "read-only: 1 `POST /orders` reached `orders` twice, such as `second`.",
+        "read-only: `app_downtime<8s` was not met (measured: 8.89 s to 9.11 s).",
+        "dead-host: 6 connections stayed on the dead host. Set `tcp_user_timeout`",
+        "Checked: The values of `POST /orders` were found in `orders`.",
+        "| dead-host | POST /orders | orders | 200 | 9 | 2 | 3 | tested |",
+        "| POST /orders | 9.10 s | +9.00 s | 90 | 0.01 s |",
+        "with 2 standbys, k=1 and 10 users.",
+    ):
+        assert text in page
+    summary = json.loads((folder / "summary.json").read_bytes())
+    assert (summary["followers"], summary["k"], summary["users"]) == (2, 1, 10)
+    downtimes_s = [fault["app_downtime_s"] for fault in summary["faults"]]
+    assert downtimes_s == pytest.approx([7, 9, None], abs=0.2)
+    cases = ET.parse(folder / "junit.xml").iter("testcase")  # noqa: S314 - our own file
+    assert [case.find("failure") is not None for case in cases] == [False] * 3 + [True] * 6
+
+
+@pytest.mark.parametrize(
+    ("reads", "cell", "warning"),
+    [
+        ({"GET /stock": (7, 10)}, ", and reads stopped too", "after 2.09 s, with 4 connections"),
+        ({"GET /stock": (0, 0)}, ", but reads continued", "writes were not checked"),
+        ({}, "; effect on reads unknown", "Too few GET or HEAD requests"),
+    ],
+)
+@pytest.mark.usefixtures("no_charts")
+def test_report_says_what_reads_did_without_a_quorum(reads, cell, warning, tmp_path):
+    folder = save(tmp_path / "rehearsal" / "1", {"no-quorum": Behavior(before=2, new=3)})
+    drill = results.drill_of(records.read(folder), "no-quorum")
+    shutil.rmtree(drill.requests_path.parent)
+    add_application(drill, {"POST /orders": (5, 10)} | reads)
+    assert run(["report", str(folder)]) == 0
+    page = (folder / "summary.md").read_text("utf-8")
+    assert cell in page
+    assert warning in page
