@@ -8,7 +8,7 @@ import numpy as np
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from tests.orchestration.commands.advise.local_runs import write_losses
-from tests.orchestration.commands.drill.scripted import Incident, Simulation, ns
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
 from tests.orchestration.report import simulated, simulated_custom
 
 URL = "postgresql://app@db.example/shop"
@@ -83,11 +83,13 @@ class Reports:
         successor="new",
         hang_s=0,
         require="",
+        app_down_s=0,
         **revealed,
     ):
         name = self._name("drill")
+        steady_s = 30 if app_down_s else 3 + hang_s
         incident = Incident(
-            phases=(("refused", down_s),), lost_s=lost_s, successor=successor, steady_s=3 + hang_s
+            phases=(("refused", down_s),), lost_s=lost_s, successor=successor, steady_s=steady_s
         )
         simulation = Simulation([incident] if down_s else [])
         if hang_s:
@@ -97,7 +99,7 @@ class Reports:
                 truth.start_ns, "failed", truth.old_server, symptom="refused", end_ns=end_ns
             )
             simulation.writes.sort()
-        simulation.save(
+        run = simulation.save(
             self.root / name,
             run=name,
             revealed=OURS | {"quorum": k} | revealed,
@@ -105,6 +107,8 @@ class Reports:
             trigger=trigger,
             require=require,
         )
+        if app_down_s:
+            add_application(run, {"POST /cart": (3, 3 + app_down_s)})
         return name
 
     def chaos(self):

@@ -218,6 +218,51 @@ def test_drill_without_the_application_can_only_say_no(reports, answer):
         assert answer().advice["answers"]["postgres"]["failover"]["answer"] == expected
 
 
+@pytest.mark.parametrize(
+    ("drills", "expected", "words"),
+    [
+        ([{}], "met", "Yes, but its writes were not checked. It recovered in a drill of your"),
+        ([{"k": 0}], "unknown", "Not known."),
+        ([{"successor": "same"}], "unknown", "Not known."),
+        ([{}, {"successor": "none"}], "unknown", "Not known. A drill ended before it had"),
+        ([{}, {"app_down_s": 99}, {}], "missed", "No. It did not recover in a drill."),
+    ],
+)
+def test_survival_is_what_the_drills_observed(reports, answer, drills, expected, words):
+    reports.sweep()
+    for drill in drills:
+        reports.drill(**{"k": 1, "down_s": 4, "app_down_s": 7} | drill)
+    result = answer()
+    assert result.advice["answers"]["postgres"]["failover"]["answer"] == expected
+    assert result.memo.results["Survives a failover"].startswith(words)
+
+
+@pytest.mark.parametrize(
+    ("limit", "expected"),
+    [
+        ("app_errors<=90", "met"),
+        ("app_errors<90", "missed"),
+        ("app_downtime<10s", "met"),
+        ("app_downtime<8s", "missed"),
+        ("downtime<5s", "met"),
+        ("downtime<3500ms", "missed"),
+    ],
+)
+def test_limit_is_tested_on_the_worst_drill_of_its_k(reports, answer, limit, expected):
+    """Ten requests fail per second."""
+    reports.sweep()
+    for k, down_s, app_down_s in ((0, 12, 15), (1, 2, 5), (1, 4, 9), (1, 3, 6)):
+        reports.drill(k, down_s, app_down_s=app_down_s)
+    result = answer("--require", limit)
+    assert [option["answers"][0] for option in result.advice["options"][:2]] == ["missed", expected]
+    if expected == "met":
+        assert (result.code, result.k) == (0, 1)
+        assert result.memo.results["Downtime"] == (
+            "At k=1, the database was down for 2.05 to 4.05 s, and the application for 4.89 to "
+            "9.11 s."
+        )
+
+
 def test_rehearsal_is_suggested_with_the_scenario_of_the_sweep(sweep):
     run = copy.deepcopy(sweep)
     run.manifest.command[:] = ["quorumeter", "sweep", "--scenario", "shop.toml"]
