@@ -15,19 +15,25 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
+from orchestration.cli.main import run as run_command
+from orchestration.commands.chaos.campaign import RESUME_LIMIT_S
 from orchestration.commands.chaos.plan import CLIENTS
 from orchestration.engines.base import faults
+from orchestration.engines.lifecycle import open_cluster
+from orchestration.engines.postgres import local as postgres
 from orchestration.histories.files import read_history
 from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.tool import run_folder
-from tests.orchestration.clusters import cluster_of
+from tests.features import require_disk
+from tests.orchestration.clusters import cluster_of, described
 
 if TYPE_CHECKING:
     import httpx
 
 NAMES = "leader,follower1,follower2,follower3"
 SHORT = ("--followers", "2", "--kills", "2", "--quiet", "--json")
+ONE_FAULT = ("--k", "1", "--followers", "2", "--kills", "1", "--rate", "200", "--quiet")
 # Ended by the test; few writes show what it asks.
 ENDLESS = ("--k", "1", "--followers", "2", "--kills", "100", "--rate", "100")
 
@@ -63,12 +69,13 @@ def highest_rate_per_s(out):
 def test_short_run_fails_over_without_data_loss(tool, tmp_path):
     """On a busy machine the crash may meet no write in flight; then the verdict is unknown."""
     options = ("--k", "1", "--followers", "2", "--kills", "1", "--faults", "crash", "--rate", "100")
-    done = tool.run("chaos", *options, "--json", "--out", tmp_path)
+    done = tool.run("chaos", *options, "--seed", "4711", "--json", "--out", tmp_path)
     assert done.returncode in {0, 2}, done.stderr
     (outcome,) = json.loads(done.stdout)["goods"]
     assert (outcome["faults"] + outcome["idle"], outcome["lost"]) == (1, 0)
     assert (outcome["acknowledged"] > 0, outcome["history"]) == (True, "valid")
     assert 60 < highest_rate_per_s(tmp_path) <= 100
+    assert "delay_seed=4711" in (run_folder(tmp_path) / "nodes/k1-0/leader.log").read_text("utf-8")
 
 
 def test_leaders_that_crash_or_are_partitioned_lose_no_acknowledged_write(tool, tmp_path):
@@ -148,6 +155,7 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     assert not [*run.glob("*data")]
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
     """At k=1 only a forced promotion succeeds; k=2 waits for a follower in another zone."""
     options = ("--k", "1,2", "--kills", "1", "--faults", "zone", "--quiet")
@@ -166,12 +174,14 @@ def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
 
 def one_fault(tool, out, engine, fault, *options):
     """Returns the exit code, the outcome at k=1, and the console output."""
-    common = ("--k", "1", "--followers", "2", "--kills", "1", "--rate", "200", "--quiet")
-    done = tool.run("chaos", "--engine", engine, "--faults", fault, *common, *options, "--out", out)
+    done = tool.run(
+        "chaos", "--engine", engine, "--faults", fault, *ONE_FAULT, *options, "--out", out
+    )
     assert done.returncode in {0, 1}, done.stderr
     return done.returncode, summary_of(out)["goods"][0], " ".join(done.stdout.split())
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_writes_that_stay_blocked_after_a_zone_failure_are_no_downtime(
     tool, tmp_path, require_server
 ):
@@ -193,14 +203,71 @@ def test_partition_that_outlasts_the_timeout_loses_data(
 
 
 @pytest.mark.parametrize("method", ["ANY", "FIRST"])
-def test_silent_standby_blocks_commits_only_with_first(tool, tmp_path, require_server, method):
-    """With FIRST they wait for wal_sender_timeout, which is 60 s."""
+@pytest.mark.usefixtures("no_charts")
+def test_silent_standby_blocks_commits_only_with_first(
+    tmp_path, require_server, monkeypatch, method
+):
+    """With FIRST they wait for wal_sender_timeout. ANY keeps the default, as a wide margin."""
     require_server("postgres")
-    setting = f"synchronous_standbys={method}"
-    code, outcome, _ = one_fault(tool, tmp_path, "postgres", "silent-follower", "--set", setting)
+    timeout_ms = {"ANY": 60_000, "FIRST": 15_000}[method]
+    monkeypatch.setitem(postgres.PARAMETERS, "wal_sender_timeout", timeout_ms)
+    options = ("--engine=postgres", "--faults=silent-follower", f"--out={tmp_path}", *ONE_FAULT)
+    code = run_command(["chaos", *options, f"--set=synchronous_standbys={method}"])
+    (outcome,) = summary_of(tmp_path)["goods"]
     outage = outcome["outages"]["silent-follower"]
     assert (code, outcome["faults"], outage["blocked"]) == (0, 0, 0)
-    assert (outage["median_ms"] > 50_000) == (method == "FIRST")
+    assert (outage["median_ms"] > timeout_ms * 5 / 6) == (method == "FIRST")
+    assert timeout_ms / 1_000 < RESUME_LIMIT_S
+
+
+def test_wipe_deletes_the_data_and_the_follower_with_the_most_is_promoted(tmp_path):
+    require_disk()
+    options = {"log_dir": tmp_path, "data_dir": tmp_path / "data", "ack": "fsync"}
+    with open_cluster(*described("kv", followers=3, **options)) as cluster:
+        leader, first, second, third = cluster.nodes
+        wait_until(cluster.is_whole, "all nodes follow", 60)
+        cluster.set_quorum(1)
+        with http_client(60) as client:
+            for node in (first, third):
+                client.post(f"{leader.url}/admin/links/{node.node_id}", json={"state": "down"})
+            client.put(f"{leader.url}/kv/a", json={"value": "1"}).raise_for_status()
+        faults.begin("wipe", cluster, leader)
+        assert [node.data_dir.exists() for node in cluster.nodes] == [False, True, True, True]
+        assert cluster.promote("most-received").leader_url == second.url
+
+
+def test_rule_chooses_between_the_standby_that_received_and_the_one_that_applied(
+    tmp_path, require_server, monkeypatch
+):
+    require_server("postgres")
+    options = {
+        "log_dir": tmp_path,
+        "data_dir": tmp_path / "data",
+        "ack": "fsync",
+        "secret": "hush-4711",
+    }
+    with open_cluster(*described("postgres", followers=2, delay_ms=(1, 1), **options)) as cluster:
+        leader, applying, receiving = cluster.nodes
+
+        def wait_for(node, condition):
+            wait_until(lambda: cluster._ask(node.url, f"SELECT {condition}")[0][0], condition, 60)
+
+        cluster.set_quorum(1)
+        cluster._ask(receiving.url, "SELECT pg_wal_replay_pause()")
+        wait_for(receiving, "pg_get_wal_replay_pause_state() = 'paused'")
+        cluster._ask(leader.url, "CREATE TABLE applied ()")
+        wait_for(applying, "to_regclass('applied')")
+        cluster.isolate(applying.node_id, is_on=True)
+        cluster._ask(leader.url, "CREATE TABLE received ()")
+
+        def stop_at_the_choice(*arguments, choose=postgres.choose):
+            raise LookupError(choose(*arguments))  # so that all rules see the same standbys
+
+        monkeypatch.setattr(postgres, "choose", stop_at_the_choice)
+        expected = {"most-applied": applying, "most-received": receiving, "quorum": receiving}
+        for rule, node in expected.items():
+            with pytest.raises(LookupError, match=node.url):
+                cluster.promote(rule)
 
 
 def test_silent_follower_of_a_full_quorum_blocks_writes(tool, tmp_path):
@@ -255,6 +322,7 @@ def test_what_a_killed_run_leaves_is_cleaned_up_by_the_next_command(tool, tmp_pa
     tool.assert_nothing_left()
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_interrupted_run_heals_and_reports_what_it_has(tool, tmp_path):
     """Whatever the leader suffers at that moment."""
     with tool.started("chaos", *ENDLESS, "--faults", "crash", "--out", tmp_path) as run:
@@ -272,6 +340,7 @@ def test_interrupted_run_heals_and_reports_what_it_has(tool, tmp_path):
     tool.assert_nothing_left()
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_partition_that_is_interrupted_counts_as_a_failover_with_data_loss(tool, tmp_path):
     """The run can then be resumed with the command that it prints."""
     options = ("--k", "0", "--followers", "2", "--kills", "1", "--faults", "isolate")
@@ -329,6 +398,7 @@ def kept(tool):
     tool.assert_nothing_left()
 
 
+@pytest.mark.usefixtures("no_charts_in_commands")
 def test_running_cluster_keeps_its_data_and_its_quorum(tool, kept, tmp_path):
     """Its leaders are partitioned at another k. The output names the new leader, and how to revert.
 

@@ -300,3 +300,36 @@ def test_initial_value_has_the_position_that_the_store_reports(start, verdict):
         did("write", 1, 4, 5, position=(4,)),
     ]
     assert judge(history, Model.SERIALIZABLE, initial=0).verdict == verdict
+
+
+def test_command_counts_each_fate_of_a_write(file, capsys):
+    """Each write has its own key, and each count differs from the others."""
+    fates = [("ok", None)] + [("ok", 1)] * 4 + [("unknown", 1)] * 2 + [("unknown", None)] * 3
+    fates += [("unknown", "not read")] * 4
+    lines = []
+    for key, (outcome, final) in enumerate(fates):
+        write = {"process": key, "key": key, "kind": "write", "value": 1, "outcome": outcome}
+        lines.append(write | {"start_ns": 0, "end_ns": 1})
+        if final != "not read":
+            read = {"kind": "read", "value": final, "outcome": "ok", "final": True}
+            lines.append(write | read | {"start_ns": 2, "end_ns": 3})
+    file.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+
+    assert run(["check", str(file)]) == 1
+    printed = capsys.readouterr().out
+    assert "1 of 5" in printed
+    assert "loss rate is 66%" in printed
+    assert "unknown outcome: 2 took effect, 3 did not appear in the final reads, and 4 " in printed
+
+    assert run(["check", "--json", "--model=session", str(file)]) == 1
+    report = json.loads(capsys.readouterr().out)
+    assert (report["model"], report["operations"], report["writes"]["lost"]) == ("session", 24, 1)
+    assert report["writes"]["lost_share_at_most"] == pytest.approx(0.657, abs=0.001)
+
+
+@pytest.mark.parametrize(("model", "code"), [("linearizable", 0), ("serializable", 1)])
+def test_half_of_a_batch_violates_only_the_model_of_all_keys(model, code, file):
+    batch = [did("write", 1, 0, 10, key=key, process=1, position=(1,)) for key in "xy"]
+    reads = [did("read", 1, 2, 3, key="x", process=2), did("read", None, 4, 5, key="y", process=2)]
+    write_history(file, batch + reads)
+    assert run(["check", "--model", model, str(file)]) == code
