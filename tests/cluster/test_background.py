@@ -37,7 +37,8 @@ from orchestration.json_lines import Channel, ChannelClosedError
 from orchestration.load.contract.live import Click
 from orchestration.runner.clusters import ask_consent, identify_cluster
 from orchestration.system import processes
-from tests.cluster.nodes import wait_until
+from orchestration.system.network import free_ports
+from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.plugin_site import site, with_packages  # noqa: F401 - a fixture
 from tests.cluster.tool import ROOT, rows_of, run_folder
 
@@ -177,9 +178,14 @@ def test_interrupted_up_leaves_nothing(tool, state, require_server):
 def test_supervisor_lends_the_cluster_and_restores_it(tool, state, require_server):
     require_server("valkey")
     succeed(tool, "up", "--engine", "valkey", "--followers", "1")
-    background, context, engine = lookup.current(), ClusterContext(), find("valkey")
+    check_lending(state)
+
+
+def check_lending(state):
+    background, context = lookup.current(), ClusterContext()
+    engine, secret = find(background.spec.engine), background.secret
     url, original = background.leader_url, {"changed": "1", "deleted": "2"}
-    change_keys(engine, url, "", original, k=1)
+    change_keys(engine, url, secret, original, k=1)
     with background.connect(context) as observer:
 
         def is_restored():
@@ -187,7 +193,7 @@ def test_supervisor_lends_the_cluster_and_restores_it(tool, state, require_serve
 
         with background.borrow(context) as cluster:
             cluster.set_quorum(0)
-            change_keys(engine, url, "", {"changed": "3", "deleted": None, "added": "4"}, k=0)
+            change_keys(engine, url, secret, {"changed": "3", "deleted": None, "added": "4"}, k=0)
             assert not is_restored()
             with pytest.raises(ClusterError, match="is using this"), background.borrow(context):
                 pass
@@ -215,6 +221,10 @@ def test_supervisor_lends_the_cluster_and_restores_it(tool, state, require_serve
 def test_switchover_and_watch(tool, state, require_server):
     require_server("valkey")
     succeed(tool, "up", "--engine", "valkey", "--followers", "2")
+    check_switchover_and_watch(tool, state)
+
+
+def check_switchover_and_watch(tool, state):
     assert "nothing to do" in succeed(tool, "failover")
     result = succeed(tool, "failover", "--to", "follower2", "--k", "0", "--yes", "--json")
     assert (result["promotion"]["leader"], result["promotion"]["write_quorum"]) == ("follower2", 0)
@@ -224,6 +234,42 @@ def test_switchover_and_watch(tool, state, require_server):
     succeed(tool, "node", "kill", "leader")
     assert "was promoted" in succeed(tool, "watch", "--after", "1s", "--once")
     assert read_record(state).leader_url != read_record(state).nodes[0].url
+
+
+def test_postgres_is_lent_switched_over_and_watched(tool, state, require_server):
+    require_server("postgres")
+    succeed(tool, "up", "--engine", "postgres", "--followers", "2")
+    check_lending(state)
+    check_switchover_and_watch(tool, state)
+
+
+@pytest.mark.usefixtures("state")
+def test_postgres_failovers_that_leave_nodes_behind(tool, require_server, monkeypatch):
+    def restart(_cluster, _name):
+        raise ClusterError("The disk is full.")
+
+    def show(name):
+        with psycopg.connect(lookup.current().leader_url, password=lookup.current().secret) as db:
+            return db.execute(f"SHOW {name}").fetchone()[0]
+
+    require_server("postgres")
+    options = ("--followers=3", "--k=2", "--ack=apply", "--set=synchronous_standbys=FIRST")
+    succeed(tool, "up", "--engine=postgres", *options)
+    assert show("synchronous_commit") == "remote_apply"
+    assert show("synchronous_standby_names").startswith("FIRST 2")
+
+    succeed(tool, "node", "freeze", "follower1")
+    monkeypatch.setattr(ClusterProxy, "restart", restart, raising=False)
+    assert "The disk is full." in refuse(tool, "failover", "--to=follower3", "--k=1", "--yes")
+    assert show("synchronous_standby_names").startswith("FIRST 1")
+
+    succeed(tool, "node", "thaw", "follower1")
+    wait_until(lambda: "missed a failover" in refuse(tool, "status"), "follower1 responds", 60)
+    crash_leader()
+    assert "(1 of 3, 3 required)" in refuse(tool, "failover", "--yes")
+    assert "k=1 and the new primary has only 0" in refuse(tool, "failover", "--force", "--yes")
+    roles = roles_of(json.loads(execute(tool, ("status", "--json"), {}).stdout))
+    assert roles["follower1"] == ("follower", "killed")
 
 
 @pytest.mark.usefixtures("state")
@@ -395,9 +441,64 @@ def test_engine_of_another_package(tool, state, site):  # noqa: F811 - the fixtu
     assert_gone(state, record)
 
 
+@pytest.mark.parametrize("engine", ["kv", "postgres"])
+@pytest.mark.usefixtures("state")
+def test_leader_listens_on_the_requested_port(tool, require_server, engine):
+    require_server(engine)
+    (port,) = free_ports(1)
+    printed = succeed(tool, "up", "--engine", engine, "--followers=0", f"--port={port}")
+    assert f"127.0.0.1:{port}" in printed.splitlines()[0]
+    assert ("in the file" in printed) == (engine == "postgres")
+    socket.create_connection(("127.0.0.1", port)).close()
+    lookup.stop()
+
+
+@pytest.mark.usefixtures("state")
+def test_status_and_failover_tell_unequal_followers_apart(tool):
+    up = succeed(tool, "up", "--delay=3,300,40", "--delay-model=fifo", "--k=1", "--json")
+    url, followers = up["leader_url"], up["follower_urls"]
+    with http_client(60) as client:
+
+        def links():
+            return client.get(f"{url}/admin/links").json()["links"]
+
+        wait_until(lambda: execute(tool, ["status"], {}).returncode == 0, "all nodes follow", 60)
+        for name, follower in (("follower1", followers[0]), ("follower3", followers[2])):
+            seq = client.put(f"{url}/kv/a", json={"value": name}).json()["seq"]
+            wait_until(lambda at=follower, seq=seq: links()[at]["contiguous"] == seq, name, 60)
+            client.post(f"{url}/admin/links/{name}", json={"state": "down"})
+        last = client.put(f"{url}/kv/a", json={"value": "last"})
+        assert last.elapsed.total_seconds() >= 0.3
+
+        shown = execute(tool, ["status"], {})
+        assert (shown.returncode, re.findall(r"link to (\w+)", shown.stderr)) == (
+            2,
+            ["follower1", "follower3"],
+        )
+        assert "k=1 of 3 followers, link delay 3 to 300 ms (fifo)" in shown.stdout
+        assert [line.split() for line in shown.stdout.splitlines() if "http" in line] == [
+            ["leader", "leader", url, "1", str(seq + 1), "0", "up"],
+            ["follower1", "follower", followers[0], "1", str(seq - 1), "0", "down"],
+            ["follower2", "follower", followers[1], "1", str(seq + 1), "0", "up"],
+            ["follower3", "follower", followers[2], "1", str(seq), "0", "down"],
+        ]
+
+        succeed(tool, "node", "kill", "leader")
+        assert (
+            succeed(tool, "failover", "--k=2", "--yes", "--json")["promotion"]["leader"]
+            == "follower2"
+        )
+        assert client.get(f"{followers[1]}/admin/quorum").json()["write_quorum"] == 2
+    lookup.stop()
+
+
 def test_built_in_store_gets_a_data_folder_for_fsync(tool, state, tmp_path):
     succeed(tool, "up", "--followers", "0", "--ack", "fsync")
     assert [*state.data_dir.glob("leader/*")]
+    for action in ("slow-disk", "restore-disk"):
+        succeed(tool, "node", action, "leader")
+    (log,) = state.path.parent.rglob("leader.log")
+    assert re.findall(r"each disk sync to (\d+) ms", log.read_text("utf-8")) == ["100", "0"]
     lookup.stop()
     assert not state.data_dir.exists()
     succeed(tool, "up", "--followers", "0", "--data-dir", tmp_path / "data")
