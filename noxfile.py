@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import sysconfig
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -177,8 +178,8 @@ def create_with_uv(session: nox.Session, folder: Path) -> list[str]:
         uv = program(folder, "uv")
     # Explicit, since uv's variables may name another interpreter.
     command = [uv, "pip", "install", "--quiet", f"--python={program(folder, 'python')}"]
-    # Parallel tests would all compile the same modules. A sweep imports only a fraction of them.
-    return command if folder == environment("bench") else [*command, "--compile-bytecode"]
+    # Parallel tests would all compile the same modules. Other sessions import only a fraction.
+    return command if folder.name in {"bench", "docs"} else [*command, "--compile-bytecode"]
 
 
 def install_lock(session: nox.Session, installer: list[str], lock: Path) -> None:
@@ -349,9 +350,19 @@ def tests_full(session: nox.Session) -> None:
     if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
         session.error("No test matches the arguments.")
     in_parallel = FIXED_PART_IN_PARALLEL if "--part=fixed" in session.posargs else IN_PARALLEL
-    for group in ((*in_parallel, "-m", "not alone"), ("-m", "alone")):
-        arguments = ("--hypothesis-profile=thorough", *group, *session.posargs)
-        run(session, "pytest", *arguments, success_codes=(0, NO_TESTS_COLLECTED))
+    run_group = partial(
+        run,
+        session,
+        "pytest",
+        "--hypothesis-profile=thorough",
+        success_codes=(0, NO_TESTS_COLLECTED),
+    )
+    try:
+        run_group(*in_parallel, "-m", "not alone", *session.posargs)
+    except CommandFailed:  # which must not hide the results of the other group
+        run_group("-m", "alone", *session.posargs)
+        raise
+    run_group("-m", "alone", *session.posargs)
 
 
 @nox.session

@@ -57,7 +57,9 @@ PARTS = ("fixed", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
 STARTED_FIRST = (
     "cluster/drill/test_rehearsal_guide.py",
     "cluster/test_one_scenario.py",
+    "cluster/test_plugin.py",
     "cluster/test_shop_example.py",
+    "compat/test_defaults.py",
 )
 
 
@@ -131,14 +133,15 @@ def pytest_addoption(parser, pluginmanager):
 
 
 def pytest_ignore_collect(collection_path, config):
-    """Saves each worker of the default suite the import of files that have no test for it."""
-    is_unused = (
-        "default" in config.getoption("suite")
-        and collection_path.match("test_*.py")
-        and is_in(EXTENDED_FOLDERS, collection_path)
-        and b"mark.smoke" not in collection_path.read_bytes()
-    )
-    return True if is_unused else None  # False would override --ignore
+    """Saves the import of files that have no test with the necessary marker."""
+    if not collection_path.match("test_*.py"):
+        return None
+    marker = b""
+    if config.getoption("markexpr") == "alone":
+        marker = b"mark.alone"
+    elif "default" in config.getoption("suite") and is_in(EXTENDED_FOLDERS, collection_path):
+        marker = b"mark.smoke"
+    return None if marker in collection_path.read_bytes() else True  # False would override --ignore
 
 
 @pytest.hookimpl(tryfirst=True)  # before pytest evaluates -m

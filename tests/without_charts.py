@@ -9,7 +9,7 @@ import sys
 from orchestration.__main__ import main
 
 # Any other command would only be slowed down by the imports below.
-DRAWING_COMMANDS = {"sweep", "saturate", "chaos", "drill"}
+DRAWING_COMMANDS = {"sweep", "saturate", "chaos", "drill", "rehearse"}
 is_requested = False
 
 

@@ -24,6 +24,6 @@ def site(tmp_path_factory):
 def with_packages(*folders):
     """Return the variables with which a command finds the packages in these folders."""
     return {
-        "PYTHONPATH": os.pathsep.join(map(str, folders)),
+        "PYTHONPATH": os.pathsep.join([*map(str, folders), os.environ["PYTHONPATH"]]),
         "PATH": os.pathsep.join([*(str(folder / "bin") for folder in folders), os.environ["PATH"]]),
     }

@@ -8,6 +8,8 @@ from orchestration.engines.lifecycle import open_cluster
 from tests.cluster.tool import rows_of
 from tests.orchestration.clusters import described
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 # Each of these alone makes a login, a write or replication fail.
 VARIABLES = {
     "PGSERVICE": "missing",

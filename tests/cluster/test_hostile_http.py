@@ -188,6 +188,7 @@ def test_head_is_the_head_of_a_get_and_nothing_behind_it(cluster, path, status):
     assert rest == b""
 
 
+@pytest.mark.alone  # it counts the writes within a time
 def test_half_open_clients_do_not_keep_others_from_writing(cluster):
     """Three hundred slow or silent clients: every write of a normal one succeeds meanwhile."""
     begun = [

@@ -14,6 +14,8 @@ from tests.cluster.drill.stock_postgres import running_chain
 from tests.docs.pages import ROOT
 from tests.orchestration.engines.runbooks.stock import SECRET
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 PUBLISHER, SUBSCRIBER = 0, 1
 TABLE = "quorumeter_drill_1f0c9a7e"
 # The options of each command that writes to a database. The address follows them.

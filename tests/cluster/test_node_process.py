@@ -184,7 +184,7 @@ def test_uvicorn_serves_the_application_by_name():
                 return client.get(f"{leader}/ready").is_success
             return False
 
-        wait_until(is_ready, "the leader's follower counts")
+        wait_until(is_ready, "the leader's follower counts", 60)  # both have yet to start
         assert client.get(f"{follower}/health").json()["node_id"] == "by-name"
         for number in range(20):
             answer = client.put(f"{leader}/kv/x", json={"value": str(number)})

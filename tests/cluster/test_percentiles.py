@@ -15,6 +15,8 @@ from orchestration.trials.pgbench import find_pgbench
 from tests.cluster.tool import assert_told, rows_of, run_folder
 from tests.cluster.witnesses import Locustfile, Pgbench, Proxy, Stall
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 LEVELS = {"p50": 50, "p95": 95, "p99": 99}
 SHORTEST_STALL_S = 0.25
 

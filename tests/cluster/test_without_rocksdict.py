@@ -8,6 +8,8 @@ import pytest
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 
 @pytest.fixture
 def missing(tmp_path):

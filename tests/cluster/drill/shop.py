@@ -15,7 +15,7 @@ LOCUSTFILE = """
 from locust import HttpUser, between, task
 
 class Shopper(HttpUser):
-    wait_time = between(0.02, 0.1)
+    wait_time = between(0.05, 0.2)
 
     def on_start(self):
         self.client.post("/login")

@@ -40,6 +40,8 @@ from tests.cluster.drill.stock_postgres import running_chain
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.runbooks import stock
 
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
+
 SECRET = "hush-4711-hush"
 WAITING_FOR_STANDBY = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 

@@ -17,6 +17,9 @@ CREATE TRIGGER log_settings AFTER INSERT ON jobs FOR EACH ROW EXECUTE FUNCTION l
 """
 WITH_TAGGED_TASK = f"""
 from locust import tag
+import pytest
+
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
 {LOCUSTFILE}
     @tag("admin")
     @task

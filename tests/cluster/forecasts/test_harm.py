@@ -1,6 +1,10 @@
 """The memo causes neither an unannounced outage nor data loss. These hold on a busy machine too."""
 
+import pytest
+
 from tests.cluster.forecasts.production import NAMES, ORDER, Workload, cost_ms, figure
+
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
 
 
 def test_small_pool_is_in_the_headline_and_falls_behind(start):

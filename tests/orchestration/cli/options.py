@@ -99,11 +99,11 @@ def options_of(name):
 _inspected = {}
 
 
-def _inspect_once(*arguments, **options):
-    """Each inspection starts Locust."""
-    key = repr((arguments, options))
+def _inspect_once(path, *arguments, **options):
+    """Each inspection starts Locust, and each test has its own copy of the same file."""
+    key = repr((path.name, path.read_bytes(), arguments, options))
     if key not in _inspected:
-        _inspected[key] = inspect_locustfile(*arguments, **options)
+        _inspected[key] = inspect_locustfile(path, *arguments, **options)
     return _inspected[key]
 
 
