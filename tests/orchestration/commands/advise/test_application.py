@@ -29,6 +29,7 @@ from tests.orchestration.commands.advise.rehearsed import (
     rehearsal_of,
 )
 from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
+from tests.orchestration.commands.rehearsal.simulated import Behavior, save
 from tests.orchestration.engines.runbooks.memos import memo_of
 from tests.orchestration.report import simulated_custom
 
@@ -102,6 +103,34 @@ def test_pass_under_other_conditions_decides_nothing(sweep, other):
     advice = advice_on_runs(sweep, [run], "app_lost=0")
     assert survival(advice).answer == "unknown"
     assert not advice.chosen
+    if "k" in other:
+        assert f"It was rehearsed only at k={run.k}." in survival(advice).text
+
+
+@pytest.mark.parametrize(("successes", "is_named"), [((40, 12, 7), True), ((40, 31, 30), False)])
+def test_yes_names_the_request_that_was_confirmed_least_often(sweep, tmp_path, successes, is_named):
+    (crash,) = read_rehearsal(save(tmp_path, {"crash": Behavior()})).faults
+    kinds = crash.drill.application.kinds
+    kinds[:] = [replace(kinds[0], name=f"POST /{times}", streak=times) for times in successes]
+    line = memo_of(advice_on(sweep, [crash])).results["Survives a failover"]
+    assert line.startswith("Yes")
+    assert ("could still fail" in line) == is_named
+    assert (
+        "`POST /7` was sent only 7 times after its last error, so up to 35%" in line
+    ) == is_named
+
+
+def test_memo_has_the_cost_of_the_slowest_request_and_the_users_rate(reports, answer):
+    """A checkout takes 3.2 ms and commits five times, each of which waits for 4 ms."""
+    scheduled(reports, 20)
+    Path("shop.toml").write_text("load.rate = 90")
+    result = answer("--scenario=shop.toml", "--writes-per-s=15")
+    assert (result.code, result.k) == (0, 1)
+    lines = result.memo.results
+    assert lines["Cost"].startswith(
+        "`POST /checkout` +20.0 ms on average (23.2 ms in total) at 20 tasks/s"
+    )
+    assert lines["Carries the load"].startswith("Yes, at your 15 tasks/s (about 30.0 requests/s")
 
 
 def test_newer_rehearsal_at_another_k_does_not_replace_a_pass(sweep):

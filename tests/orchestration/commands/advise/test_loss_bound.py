@@ -184,3 +184,11 @@ def test_stored_summary_without_counts_by_type_claims_no_bound():
     assert "0 of 200" in row
     assert "%" not in "".join(row)
     assert not advice_on(summary, LIMIT).chosen
+
+
+@pytest.mark.parametrize(("failures", "expected"), [("0.5", "met"), ("40", "unknown")])
+def test_yearly_risk_grows_with_the_expected_leader_failures(reports, answer, failures, expected):
+    reports.sweep(url="")
+    reports.chaos()
+    advice = answer("--require=loss_events/yr<0.2", "--leader-failures-per-year", failures).advice
+    assert advice["options"][1]["answers"] == [expected]

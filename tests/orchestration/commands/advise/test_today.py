@@ -219,3 +219,9 @@ def test_first_screen_of_an_estimate_fits_a_terminal(reports, capsys, monkeypatc
     reports.estimate(activity=pool_of(2), **having(0, ""))
     assert run(["advise", "--out", str(reports.root)]) == 0
     assert len(capsys.readouterr().out.strip().splitlines()) <= 24
+
+
+def test_sweep_that_counted_more_standbys_than_the_estimate_gets_a_warning(reports, answer):
+    reports.estimate(replicas=("s2",))
+    reports.sweep()
+    assert "counted only `s2`" in " ".join(answer().advice["warnings"])

@@ -1,6 +1,7 @@
 """``quorumeter compare`` from its command line to its exit code."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -215,6 +216,18 @@ def test_calibration_in_the_root_is_found_and_named(base, slower, capsys):
     assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 2
     note, _ = json.loads(capsys.readouterr().out)["notes"]
     assert all(part in note for part in (str(path), "10 runs", "2025-06-01", "workload: mixed"))
+
+
+@pytest.mark.parametrize("place", ["main", "branch", "reports"])
+def test_calibration_is_found_beside_either_run_and_lets_a_margin_show_no_change(place, capsys):
+    folders = [
+        str(simulated.write_run(Path(root, "writes/1"), simulated.sweep([3], 5, seed=seed)))
+        for seed, root in enumerate(["main", "branch"], 1)
+    ]
+    Path(place).mkdir(exist_ok=True)
+    store_floor(Path(place, "noise_floor.json"), deviation={"3": dict.fromkeys(FIGURES, 0.001)})
+    assert run(["compare", *folders, "--margin", "30%", "--fail-on-regression"]) == 0
+    assert told(capsys).startswith("Nothing changed by more than 30%.")
 
 
 def test_calibration_that_is_named_wins_over_the_one_in_the_root(base, slower, tmp_path):

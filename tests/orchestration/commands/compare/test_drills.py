@@ -56,6 +56,8 @@ def test_synchronous_drill_is_better_in_loss_and_similar_in_downtime(compare, tm
         ([outage(6), outage(7), outage(6)], [], (99, "similar", "worse")),
         ([outage(6), outage(7)], [], (2, "similar", "unclear")),
         ([outage(6), outage(7)], ["--margin=100%"], (0, "similar", "similar")),
+        ([outage(5.15)] * 3, [], (0, "similar", "similar")),  # within 25% plus 0.2 s
+        ([outage(5.4)] * 3, [], (99, "similar", "worse")),
         ([outage(4), outage(30)], [], (0, "similar", "unclear")),
         ([outage(1)] * 3, [], (0, "similar", "better")),
         ([], [], (2, "unknown", "unknown")),

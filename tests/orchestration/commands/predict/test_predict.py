@@ -1,11 +1,14 @@
 """The forecast from links alone."""
 
 import json
+import shlex
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from orchestration.cli.main import cli, run
+from tests.docs.pages import ROOT
 
 
 def predicted(*options):
@@ -28,11 +31,11 @@ def test_nearest_follower_in_the_leaders_zone_is_a_trap():
 
 
 def test_minutes_without_writes_are_those_in_which_too_few_followers_are_up():
-    """With k = n one follower is enough: 2 followers, 12 times 5 minutes each."""
-    ks = predicted("--followers", "2", "--outages", "12", "--outage", "5m")
+    """With k = n one follower is enough: 2 followers, 5 times 18 minutes each."""
+    ks = predicted("--followers", "2", "--outages", "5", "--outage", "18m")
     assert ks[0]["blocked_minutes"] == 0
-    assert ks[1]["blocked_minutes"] == pytest.approx(60 * 60 / (365.25 * 24 * 60))
-    assert ks[2]["blocked_minutes"] == pytest.approx(2 * 60, rel=0.001)
+    assert ks[1]["blocked_minutes"] == pytest.approx(90 * 90 / (365.25 * 24 * 60))
+    assert ks[2]["blocked_minutes"] == pytest.approx(2 * 90, rel=0.001)
 
 
 def test_forecast_needs_no_zones_and_few_followers():
@@ -57,6 +60,40 @@ def test_one_row_is_limited_by_the_mean_wait(capsys):
 def printed(capsys, *options):
     assert run(["predict", *options]) == 0
     return " ".join(capsys.readouterr().out.split())
+
+
+def test_example_of_the_guide_prints_what_the_guide_shows(capsys):
+    guide = (ROOT / "docs/guides/network.md").read_text("utf-8")
+    options, _, rest = guide.partition("$ quorumeter predict ")[2].partition("\n")
+    shown = rest.partition("```text")[2].partition("```")[0]
+
+    def without_rules(text):
+        return [word for word in text.split() if any(map(str.isalnum, word))]
+
+    assert without_rules(printed(capsys, *shlex.split(options))) == without_rules(shown)
+
+
+@pytest.mark.parametrize(("zone", "k"), [("a", 2), ("b", 3), ("elsewhere", 1)])
+def test_leaders_zone_decides_which_k_survives_it(capsys, zone, k):
+    text = printed(capsys, "--delay", "a=1,b=5,b=9", "--leader-zone", zone)
+    assert f"(k={k}) is predicted" in text
+    assert f"zone {zone} fails:" in text
+
+
+def test_each_follower_has_the_times_of_its_own_file():
+    Path("far.csv").write_text("rtt_us\n" + "30500\n" * 90 + "80500\n" * 10)
+    Path("near.log").write_text("2.5\n" * 10)
+    rows = predicted("--delay", "far.csv,near.log", "--k", "1,2")
+    assert [(row["last"], (row["p50_ms"], row["p99_ms"])) for row in rows] == [
+        ("follower 2", pytest.approx((2.5, 2.5), rel=0.02)),
+        ("follower 1", pytest.approx((30.5, 80.5), rel=0.02)),
+    ]
+
+
+def test_writes_that_are_far_apart_do_not_hold_each_other_up():
+    options = ("--followers", "1", "--k", "1", "--delay", "0:100", "--delay-model", "fifo")
+    (row,) = predicted(*options, "--writes-per-s", "5")
+    assert row["p50_ms"] == pytest.approx(50, rel=0.02)
 
 
 def test_expected_loss_of_zero_is_not_presented_as_a_guarantee(capsys):

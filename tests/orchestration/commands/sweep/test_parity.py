@@ -17,12 +17,12 @@ DIFFERING = compare(SECOND.url, dict.fromkeys(["<b>", "b", "c", "d"], "value"), 
 UNREACHABLE = ReplicaParity(THIRD.url, "error", detail="it is down")
 
 
-def checked(*replicas, k=0):
-    return simulated.trial(k, n=3, parity=msgspec.to_builtins(Parity.of(replicas, 1_000)))
+def checked(*replicas, k=0, keys=1_000):
+    return simulated.trial(k, n=3, parity=msgspec.to_builtins(Parity.of(replicas, keys)))
 
 
 def test_a_healthy_sweep_ends_with_its_parity_line(make_run):
-    run = make_run([checked(FIRST, SECOND, THIRD, k=k) for k in (0, 2)])
+    run = make_run([checked(FIRST, SECOND, THIRD, k=k, keys=600 + 200 * k) for k in (0, 2)])
     report = document(run, summarise(run))
     text = "all 3 followers caught up and matched the leader (2 trials, 1,000 keys)."
     assert printed(report, 60).splitlines()[-1] == f"Parity: {text}"

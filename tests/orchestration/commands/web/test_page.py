@@ -2,6 +2,7 @@
 
 import shlex
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -16,14 +17,15 @@ from orchestration.commands.web.ending import document
 from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, PageModel, Rank, predicted_ms
 from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
 from orchestration.commands.web.view import Card, Failover, View
+from orchestration.commands.web.waits import RecentWaits
 from orchestration.commands.web.wording import status_of
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links, with_leader_zone
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.replica_check import Parity, ReplicaParity
-from orchestration.engines.interface.status import NodeState, Quorum
+from orchestration.engines.interface.status import Acknowledgments, NodeState, Quorum
 from orchestration.engines.kv import KV
-from orchestration.load.contract.live import Click, Offered, Second
+from orchestration.load.contract.live import Click, Named, Offered, Second
 from orchestration.runner.clusters import differing_option
 
 STATES = {
@@ -426,3 +428,65 @@ def test_a_p99_is_shown_once_a_write_lies_beyond_it(writes, is_shown):
         board.add(Second({5_000_000: writes}, 0, 0, 0, 5_000_000), at_s)
     (row,) = board.results()["rows"]
     assert (row["acknowledged"], row["p99"] == row["max"]) == (str(writes), is_shown)
+
+
+def printed_table(board):
+    table = document(board, parity.parity_line("both matched", "good")).table
+    return {column.heading.split()[0]: column.texts for column in table.columns}
+
+
+def test_final_table_has_each_configuration_in_the_order_of_time():
+    board = PageModel(KV, Sweep())
+    for at_s, k, factor in [(0, 2, 2), (10, 0, 1)]:
+        board.observe(view(k), Offered(50), at_s)
+        times = {factor * ms * 1_000_000: writes for ms, writes in {2: 190, 5: 9, 9: 1}.items()}
+        for offset_s in (2, 3, 4):
+            board.add(Second(times, 3 * factor, 4 * factor, 1, max(times)), at_s + offset_s)
+    board.observe(view(0, committed=30), Offered(50), 15)
+    board.add_failover(forced(kept=5), 16)
+    assert printed_table(board) == {
+        "configuration": ["k=2", "k=0"],
+        "p50": ["4.0", "2.0"],
+        "p99": ["10.0", "5.0"],
+        "max": ["18.0", "9.0"],
+        "acknowledged": ["400", "400"],
+        "unknown": ["12", "6"],
+        "refused": ["16", "8"],
+        "lost": ["\N{EN DASH}", "≥ 25"],
+    }
+
+
+def test_each_request_name_has_its_own_latency_and_failures():
+    board = PageModel(KV, Sweep(), "locust")
+    board.observe(view(1), Offered(users=5), 0)
+    reads, writes = {2_000_000: 30}, {9_000_000: 10}
+    by_name = {"read": Named(reads, {"http_404": 1}), "write": Named(writes, {"http_503": 4})}
+    for at_s in (2, 3):
+        board.add(Second(reads | writes, 5, 0, 0, 9_000_000, by_name), at_s)
+    table = printed_table(board)
+    assert table["p50"] == ["2.0", "2.0", "9.0"]
+    assert (table["succeeded"], table["failed"]) == (["40", "30", "10"], ["5", "1", "4"])
+
+
+@pytest.mark.parametrize(
+    ("kind", "users", "load"),
+    [(None, None, Offered(50)), ("locust", None, Offered(users=5)), ("sql", 7, Offered(users=7))],
+)
+def test_first_load(kind, users, load):
+    assert PageModel(KV, Sweep(), kind, users).first_load == load
+
+
+def test_each_k_has_its_recent_wait_and_each_follower_its_share_of_the_quorums():
+    recent, urls = RecentWaits(), ["leader", "x", "y", "z"]
+    old_waits, old_ranks = Counter({(1, 900.0): 500}), Counter({("z", 1): 500})
+    waits = Counter({(0, 1.0): 100, (1, 3.0): 100, (2, 20.0): 100, (3, 70.0): 100})
+    ranks = Counter({("y", 1): 100, ("x", 2): 75, ("z", 2): 25, ("x", 3): 25, ("z", 3): 75})
+    seen, board = view(2, zones="abac"), PageModel(KV, Sweep())
+    recent.add_to(view(2), urls, Acknowledgments(waits=old_waits, ranks=old_ranks))
+    recent.add_to(seen, urls, Acknowledgments(waits=old_waits + waits, ranks=old_ranks + ranks))
+    play(board, seen)
+    state = board.state(1)
+    assert [bar["text"] for bar in state["waits"][1:]] == ["3.0 ms, a", "20.0 ms, b", "70.0 ms, c"]
+    assert [bar["ms"] for bar in state["catch_up"]] == [69, 67, 50, 0]
+    shares = [card["facts"][-1] for card in state["cards"][1:]]
+    assert shares == [f"in {percent}% of quorums" for percent in (75, 100, 25)]
