@@ -504,9 +504,14 @@ def test_live_page_has_a_row_per_request_name(tool, write, application):
                 print("no line break", end="")
                 self.client.get("/stock")
                 self.client.post("/broken")
+            @tag("admin")
+            @task(9)
+            def erase(self):
+                self.client.delete("/everything")
     """)
     tool.run("up", "--followers", "1")
-    with playing(tool, "-f", path, "--host", application.url) as web:
+    options = ("--host", application.url, "--locust-options", "--exclude-tags admin")
+    with playing(tool, "-f", path, *options) as web:
         web.click("load", "5")
         state = web.until(lambda state: state["rows"])
         assert [(row["name"], row["error"]) for row in state["rows"][0]["requests"]] == [
@@ -518,6 +523,7 @@ def test_live_page_has_a_row_per_request_name(tool, write, application):
         assert "--attach" in state["command"]
         assert state["command"].endswith("--users 5")
         web.click("load", "0", then="Choose a number of users")
+    assert application.requests.keys() == {"/stock", "/broken"}
 
 
 def test_example_for_the_store_runs_in_a_sweep(tool, tmp_path):

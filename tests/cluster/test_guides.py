@@ -9,6 +9,7 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from orchestration import shell
+from orchestration.config.links import parse_links
 from tests.cluster.tool import assert_told, calmly, rows_of, run_folder
 from tests.orchestration.engines.runbooks.stock import SECRET, stock_servers
 
@@ -50,12 +51,21 @@ def test_slower_link_breaches_a_threshold_and_is_a_regression(tool, tmp_path):
     assert (tmp_path / "comparison" / "comparison.html").stat().st_size
     assert compare(slow, fast)[1] == "faster"
 
+    def advise(folder):
+        done = tool.run("advise", folder, "--require", "mean < 150ms", "--json", "--out", tmp_path)
+        advice = json.loads(done.stdout)
+        (answers,) = (option["answers"] for option in advice["options"] if option["k"] == 1)
+        return done.returncode, answers, advice["chosen"]
+
+    assert advise(fast) == (0, ["met"], {"kv": 1})
+    assert advise(slow) == (99, ["missed"], {})
+
 
 def test_own_cluster_is_swept_through_a_command_and_gets_a_memo(tool, tmp_path, require_server):
     require_server("postgres")
     (tmp_path / "set-quorum.sh").write_text(f"export PGPASSWORD={SECRET}{SET_QUORUM}")
     out = tmp_path / "reports"
-    with stock_servers("postgres", tmp_path) as servers:
+    with stock_servers("postgres", tmp_path, links=parse_links("150,100", "--delay")) as servers:
         servers.sql(0, "DROP SCHEMA quorumeter CASCADE")
         url = servers.url(0)
         command = shell.join(["sh", "set-quorum.sh", servers.psql, url])
@@ -68,10 +78,12 @@ def test_own_cluster_is_swept_through_a_command_and_gets_a_memo(tool, tmp_path, 
     calls = (tmp_path / "calls").read_text().split()
     assert ("1" in calls, calls[-1]) == (True, "0")
     assert {row["k"]: row["errors"] for row in rows_of(out) if row["samples"]} == {0: {}, 1: {}}
+    assert all(row["response_ms"]["p50"] >= 99 for row in rows_of(out) if row["k"])
 
     done = tool.run("advise", "--json", folder=tmp_path)
-    assert done.returncode in {0, 2}, done.stderr  # such a short sweep may decide nothing
+    assert done.returncode in {0, 2}, done.stderr  # a busy machine can hide the cost, but not k
     advice = json.loads(done.stdout)
+    assert advice["chosen"] == {"postgres": 1}
     assert len(advice["runs"]) == 1
     assert {0, 1} <= {option["k"] for option in advice["options"]}
 

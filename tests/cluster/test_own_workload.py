@@ -29,18 +29,20 @@ ERASE = WORKLOADS_PAGE.partition("```python\n")[2].partition("```")[0]
 
 
 def test_workers_run_plain_users_against_a_local_cluster(tool, tmp_path):
+    """The link is so slow that a busy machine cannot make the result inconclusive."""
     (tmp_path / "shop.py").write_text(SHOP)
     out = tmp_path / "out"
     done = tool.run("sweep", "-f", tmp_path / "shop.py", "--locust-options", "--exclude-tags admin",
-                    "--users", "2", "--workers", "1", "--followers", "1", "--delay", "50",
-                    "--k", "1", *SHORT, "--out", out)  # fmt: skip
+                    "--users", "2", "--workers", "1", "--followers", "1", "--delay", "2000",
+                    "--k", "1", *SHORT, "--duration", "3", "--out", out)  # fmt: skip
     assert "closed loop" in done.stderr
+    assert done.returncode == 0, done.stdout
     assert_told(done.returncode, out)
     assert run_folder(out).parent.name == "shop"
     (row,) = rows_of(out)
     assert row["operations"].keys() == {"all", "PUT order"}
     assert (row["errors"], row["parity"]["status"]) == ({}, "match")
-    assert row["response_ms"]["p50"] >= 49
+    assert row["response_ms"]["p50"] >= 1_990
 
 
 def test_existing_cluster_needs_confirmation_before_it_gets_the_workload(tool, tmp_path, cluster):

@@ -11,11 +11,12 @@ def test_sweep_has_a_row_for_each_script(tool, require_server, tmp_path):
     require_server("postgres")
     schema, script, out = tmp_path / "schema.sql", tmp_path / "audit.sql", tmp_path / "out"
     # The schema refers to pgbench's tables, which must therefore be created first.
-    schema.write_text("CREATE TABLE audit (bid int REFERENCES pgbench_branches);")
+    # An insert succeeds only if both those tables and the script have the scale 2.
+    schema.write_text("CREATE TABLE audit (bid int REFERENCES pgbench_branches CHECK (bid = 2));")
     script.write_text("INSERT INTO audit VALUES (:scale);")
     sweep = tool.run(
         *("sweep", *LOCAL, "--delay", "20:20", "--pgbench", "simple-update@3", "--pgbench", script),
-        *("--init", schema, "--rate", "100", "--duration", "0.5", "--out", out),
+        *("--scale", "2", "--init", schema, "--rate", "100", "--duration", "0.5", "--out", out),
     )
     assert rows_of(out), sweep.stderr
     assert_told(sweep.returncode, out)

@@ -27,7 +27,7 @@ def assert_no_external_reference(page):
 @pytest.mark.smoke
 def test_short_sweep_measures_each_k_and_compares_the_replicas(tool, tmp_path):
     """A busy machine may invalidate its latencies, so only their lower bound is checked."""
-    done = tool.run("sweep", "--k", "0,2", "--followers", "2", "--delay", "100", "--rate", "20",
+    done = tool.run("sweep", "--k", "0,2", "--delay", "5,100", "--rate", "20",
                     *SHORT, "--no-locust-html", "--out", tmp_path)  # fmt: skip
     assert_told(done.returncode, tmp_path)
     rows = {row["k"]: row for row in rows_of(tmp_path)}

@@ -1,17 +1,19 @@
 """The live page over HTTP: who may click, and what clicks do. tests/browser tests its layout."""
 
 import json
+import os
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import httpx
 import pytest
 
 from orchestration.commands.web.coordinator import MOST_WAITING_CLICKS
 from orchestration.text import ABSENT
-from tests.cluster.background import tool
+from tests.cluster.background import served, tool
 from tests.cluster.nodes import wait_until
-from tests.cluster.web import playing
+from tests.cluster.web import Web, playing
 
 __all__ = ["tool"]
 ROUTES = """
@@ -60,10 +62,35 @@ def test_program_drives_locust_at_the_printed_address(tool):
         web.until(lambda state: sum(row[4] for row in state["seconds"]) == 7)
 
 
+@pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")
+def test_in_a_terminal_the_load_starts_at_once_and_followers_select_a_new_cluster(tool):
+    background = json.loads(tool.run("up", "--followers", "0", "--json").stdout)["leader_url"]
+    screen, terminal = os.openpty()
+    command = tool.command("web", "--followers", "0")
+    with (
+        os.fdopen(screen) as lines,
+        subprocess.Popen(
+            command, env=tool.environment, stdout=terminal, stderr=terminal
+        ) as process,
+    ):
+        os.close(terminal)
+        try:
+            said = served(SimpleNamespace(stdout=lines))
+            assert background not in said
+            with Web(said) as web:
+                assert web.printed == web.page
+                web.until(lambda state: state["chosen"]["load"] == "50")
+                web.await_writes()
+        finally:
+            process.terminate()
+
+
 def test_cluster_of_up_stays_whole_with_its_settings(tool):
     tool.run("up", "--followers", "2", "--delay", "2:4")
-    with playing(tool) as web:
+    with playing(tool, "--delay", "6:8") as web:
+        assert web.shown()["chosen"]["delays"] == "6:8"
         web.click("delays", "0:0")
+        web.until(lambda state: state["chosen"]["delays"] == "0:0")
         web.click("k", "2", then="2 of 2")
         web.click("freeze", "follower1", then="1 is reachable")
         web.click("kill", "follower2", then="none is reachable")
@@ -74,7 +101,12 @@ def test_cluster_of_up_stays_whole_with_its_settings(tool):
 
 def test_attached_cluster_gets_no_fault_and_load_only_by_a_click(tool):
     url = json.loads(tool.run("up", "--followers", "1", "--json").stdout)["leader_url"]
-    with playing(tool, "--attach", url) as web:
+
+    def quorum():
+        return httpx.get(f"{url}/admin/quorum", trust_env=False, timeout=30).json()["write_quorum"]
+
+    with playing(tool, "--attach", url, "--k", "0") as web:
+        assert quorum() == 0
         web.click("opened", "")
         state = web.click("kill", "leader", then="not available")
         assert state["chosen"]["load"] == "0"
@@ -82,6 +114,7 @@ def test_attached_cluster_gets_no_fault_and_load_only_by_a_click(tool):
         web.click("load", "10")
         web.await_writes()
         web.click("load", "0", then="The load is off")
+    assert quorum() == 1
 
 
 def test_lost_zone_takes_force_and_the_load_follows_with_its_token(tool, monkeypatch):
@@ -128,8 +161,12 @@ def test_old_leader_gets_the_link_of_its_zone_after_a_promotion(tool):
 
 
 def test_k_option_sets_the_first_quorum(tool):
-    with playing(tool, "--followers", "2", "--k", "2") as web:
+    with playing(tool, "--delay", "300,1", "--k", "2") as web:
         assert web.shown()["chosen"]["k"] == "2"
+        web.click("load", "10")
+        state = web.until(lambda state: any(map(p50_ms, state["rows"])))
+        assert state["chosen"]["load"] == "10"
+        assert min(filter(None, map(p50_ms, state["rows"]))) >= 299
     assert tool.run("web", "--followers", "1", "--k", "2").returncode == 64
 
 

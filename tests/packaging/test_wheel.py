@@ -35,7 +35,9 @@ def user(tmp_path_factory):
 
 def test_sweep_of_postgres(user, require_server):
     require_server("postgres")
-    user.assert_sweep_works("--engine postgres")
+    # With so slow a link and so few writes, a busy machine cannot make the result inconclusive.
+    user.assert_sweep_works("--engine postgres --delay 1000 --rate 2 --duration 3s")
+    assert user.summary["verdict"] == "valid"
 
 
 def test_drill_on_mariadb(user, require_server, tmp_path):

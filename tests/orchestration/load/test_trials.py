@@ -78,13 +78,18 @@ def test_seed_workload_writes_exactly_as_often_as_asked(leader_url, tmp_path):
 
 def test_mixed_reads_and_writes_at_the_share(leader_url, tmp_path):
     """Reads of keys that are not there yet are answers, too."""
-    plan = LoadPlan(rate_per_s=1000, warmup_s=0, duration_s=0.4, read_share=0.8, seed=2)
+    data = {"key_prefix": "mixed-", "record_count": 7, "value_bytes": (300, 400)}
+    plan = LoadPlan(rate_per_s=1000, warmup_s=0, duration_s=0.4, read_share=0.8, seed=2, **data)
     result = run_locust(trial_of(leader_url, tmp_path, scenario="mixed", plan=plan))
     read, write = (result.operations[name] for name in ("read", "write"))
     assert (read.errors, write.errors) == ({}, {})
     # Five standard deviations of a binomial.
     assert read.ok == pytest.approx(320, abs=40)
     assert read.ok + write.ok == 400
+    stored = httpx.get(f"{leader_url}/dump", trust_env=False, timeout=30).json()
+    sizes = [len(value) for key, value in stored.items() if key.startswith("mixed-")]
+    assert len(sizes) == 7
+    assert 300 <= min(sizes) < max(sizes) <= 400
 
 
 def test_an_unreachable_store_is_an_error_with_locusts_message(tmp_path):

@@ -19,8 +19,10 @@ from hypothesis import strategies as st
 
 from orchestration.cli.main import run
 from orchestration.commands.estimate import command, results
+from orchestration.commands.estimate.clients import Pool
 from orchestration.commands.estimate.report import EstimateRun, document
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs, waits
+from orchestration.config.links import parse_links
 from orchestration.engines.base import faults
 from orchestration.engines.interface.observer import Listing, Selection
 from orchestration.engines.interface.polling import wait_until
@@ -226,6 +228,62 @@ def test_wait_is_related_to_connections_and_rows(share, warnings):
     assert ["50.0%" in warning.cause for warning in page.warnings] == [True] * warnings
 
 
+def costs_of(waits_ms, activity=UNKNOWN, selection=None):
+    """1,000 flushes in 10 s; each standby repeats its own waits."""
+    wait_s = np.array([np.resize(each, 1_000) for each in waits_ms.values()]) / 1_000
+    timed = Waits(10.0, np.arange(1_000) / 100, wait_s, [False] * len(waits_ms))
+    return estimate_costs(timed, [*waits_ms], "fsync", activity, selection)
+
+
+def test_table_has_each_k_and_each_standby_and_the_lag_is_that_of_the_nearest():
+    listings = [Listing(k, ("far", "near")) for k in (1, 2)]
+    waits_ms = {"far": [55] * 980 + [75] * 19 + [95], "near": [25]}
+    page = page_of(costs_of(waits_ms, Activity(200), Selection(listings, listings[1])))
+    assert {column.heading: column.texts for column in page.table.columns} == {
+        "waiting for": ["k=1", "k=2 (current)", "only far", "only near"],
+        "added\np50 (ms)": ["25.0", "55.0", "55.0", "25.0"],
+        "added\nmean (ms)": ["25.0", "55.4", "55.4", "25.0"],
+        "added\np99 (ms)": ["25.0", "75.0", "75.0", "25.0"],
+        "added\nmax (ms)": ["25.0", "95.0", "95.0", "25.0"],
+        "usually last": ["near (100%)", "far (100%)", "", ""],
+    }
+    capacity, _, lag = (result.value for result in page.results)
+    assert re.search(r"^Not measured .* at most 18 times per second.* NOTIFY", capacity)
+    assert lag.startswith("Up to 6 commits.")
+
+
+@pytest.mark.parametrize(
+    ("median", "longest", "is_named"),
+    [(100, 290, False), (100, 310, True), (10, 105, False), (10, 115, True)],
+)
+def test_stall_is_three_times_the_median_and_100_ms_longer(median, longest, is_named):
+    page = page_of(costs_of({"s1": [median] * 9 + [longest]}))
+    assert ("With stalls" in page.sentence) == is_named
+
+
+@pytest.mark.parametrize(
+    ("near", "far", "is_named"), [(10, 19, False), (10, 21, True), (1, 2.9, False), (1, 3.1, True)]
+)
+def test_second_standby_is_named_if_it_takes_twice_as_long_and_2_ms_longer(near, far, is_named):
+    page = page_of(costs_of({"far": [far], "near": [near]}))
+    assert ("If `near` fails" in page.sentence) == is_named
+
+
+@pytest.mark.parametrize(
+    ("connections", "is_short", "is_tight"),
+    [(6, True, False), (7, False, True), (9, False, True), (10, False, False)],
+)
+def test_pool_needs_its_busy_connections_and_those_that_wait(connections, is_short, is_tight):
+    client = {"role": "app", "database": "shop", "busy": 1.5}
+    pools = [
+        Pool(**client, application="web", connections=50, commits_per_s=300),
+        Pool(**client, application="jobs", connections=connections, commits_per_s=100),
+    ]
+    page = page_of(costs_of({"s1": [20, 20, 20, 140]}, Activity(400, 400, pools=pools)))
+    assert ("`jobs` (role `app`) would need 6.5 connections" in page.sentence) == is_short
+    assert ("Requests may queue, because `jobs`" in page.results[0].value) == is_tight
+
+
 def test_stall_is_in_the_headline():
     timed = Waits(10.0, np.arange(100) / 10, np.array([[0.03] * 90 + [2.5] * 10]), [False])
     page = page_of(estimate_costs(timed, ["s1"], "fsync", UNKNOWN))
@@ -304,7 +362,8 @@ def test_standby_name_is_not_read_as_the_keyword_any(setting, is_by_priority):
 
 SECRET = "their-own-secret"
 DELAY_MS = 20.0
-FOLLOWERS = 3
+DELAYS_MS = {"follower1": 40.0, "follower2": 60.0, "follower3": DELAY_MS}
+FOLLOWERS = len(DELAYS_MS)
 
 
 @pytest.fixture(scope="module")
@@ -317,7 +376,7 @@ def cluster(tmp_path_factory, require_server):
         "log_dir": folder / "nodes",
         "data_dir": folder / "data",
         "ack": "fsync",
-        "delay_ms": (DELAY_MS, DELAY_MS),
+        "links": parse_links(",".join(map(str, DELAYS_MS.values())), "--delay"),
         "secret": SECRET,
     }
     cluster = cluster_of("postgres", **options)
@@ -368,15 +427,18 @@ def estimate(cluster, monkeypatch, capfd):
 @pytest.mark.parametrize("ack", [*POSTGRES.acks])
 def test_every_k_waits_for_the_links(estimate, ack, tmp_path):
     """However quick the standbys are, whatever they have to do."""
-    code, estimated_waits, _ = estimate("--ack", ack)
+    code, estimated_waits, _ = estimate("--ack", ack, "--out", "mine")
     assert code == 0
+    assert 2 < estimated_waits["measured_s"] < 50  # the default is one minute
     level = {"memory": "remote_write", "fsync": "on", "apply": "remote_apply"}[ack]
-    (report,) = tmp_path.glob("reports/estimate/*/report.md")
+    (report,) = tmp_path.glob("mine/estimate/*/report.md")
     assert re.search(f"Assumes.*synchronous_commit = {level}", report.read_text("utf-8"))
     assert [quorum["k"] for quorum in estimated_waits["quorums"]] == [1, 2, 3]
     waits_ms = [quorum["wait_ms"]["p50"] for quorum in estimated_waits["quorums"]]
     assert waits_ms == sorted(waits_ms)
-    assert waits_ms[0] >= DELAY_MS
+    assert all(np.array(waits_ms) >= sorted(DELAYS_MS.values()))
+    for standby in estimated_waits["standbys"]:
+        assert standby["wait_ms"]["p50"] >= DELAYS_MS[standby["name"]]
     assert {standby["name"] for standby in estimated_waits["standbys"]} == {
         "follower1",
         "follower2",
@@ -404,6 +466,7 @@ def test_answer_is_short(cluster, monkeypatch, capfd):
     assert run(["estimate", cluster.leader_url, "--duration", "4s"]) == 0
     _state, answer = capfd.readouterr().out.split("\n\n", 1)
     assert 0 < len(answer.partition("Assumes:")[0].split()) <= 140
+    assert "The p99 requires 1,000 WAL flushes" in answer
 
 
 @pytest.mark.usefixtures("writer")
@@ -475,6 +538,7 @@ def test_replica_option_selects_the_standbys(estimate):
     assert (code, "Choose from: follower1" in stderr, "Observing" in stderr) == (64, True, False)
     _, result, _ = estimate("--replica", "follower2")
     assert result["quorums"][0]["consequences"]["among"] == ["follower2"]
+    assert result["quorums"][0]["wait_ms"]["p50"] >= DELAYS_MS["follower2"]
     assert run(["advise", "--quiet"]) == 0
     assert 'ANY 1 ("follower2")' in Path("reports", "advice", "summary.md").read_text("utf-8")
 
@@ -605,6 +669,9 @@ def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, est
         in_force(cluster, cluster.nodes[3].url, recovery_min_apply_delay="1h"),
     ):
         code, estimated_waits, stderr = estimate(url=url)
+        monkeypatch.setattr(results, "HANGING_S", 60.0)
+        _, on_flush, _ = estimate("--ack", "on", url=url)
+    assert not any(price["hangs"] for price in on_flush["quorums"])
     assert (code, estimated_waits["ack"]) == (0, "apply")
     assert [price["hangs"] for price in estimated_waits["quorums"]] == [False, False, True]
     assert "Commits continue if 1 of the synchronous standbys fails." in stderr
