@@ -110,8 +110,9 @@ def test_change_to_another_engine_is_covered_by_its_part(ci, path, name):
 
 def fixed_tests_by_guide():
     return {
-        re.search(r"\(guides/(.+)\)", guide)[1]: re.findall(r"`(tests/[^`]+)`", tests)
-        for guide, tests in table_after(PAGE, "Guides in the fixed part")
+        re.search(r"\(guides/(.+)\)", guide)[1]: re.findall(r"`(tests/[^`]+)`", main + strict)
+        for guide, main, strict in table_after(PAGE, "Guides in the fixed part")
+        if main and strict
     }
 
 
