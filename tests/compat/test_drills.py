@@ -8,6 +8,7 @@ import pytest
 
 from tests.cluster.drill.in_process import quorumeter  # noqa: F401 - a fixture
 from tests.cluster.drill.stock_postgres import running_chain
+from tests.compat.summaries import assert_contains
 from tests.orchestration.engines.runbooks.stock import SECRET
 
 # ruff: noqa: F811 - pytest passes the imported fixture
@@ -20,20 +21,6 @@ SUMMARY = json.loads((STORED / "summary.json").read_bytes())
 @pytest.fixture
 def folder(tmp_path):
     return shutil.copytree(STORED, tmp_path / RUN, ignore=shutil.ignore_patterns("summary.json"))
-
-
-def assert_contains(new, old, rel=0):
-    """Fields may be added, and sentences reworded."""
-    if isinstance(old, dict):
-        for name in old.keys() - {"sentence"}:
-            assert_contains(new[name], old[name], rel)
-    elif isinstance(old, list):
-        for new_item, old_item in zip(new, old, strict=True):
-            assert_contains(new_item, old_item, rel)
-    elif rel and isinstance(old, float):
-        assert new == pytest.approx(old, rel=rel)
-    else:
-        assert new == old
 
 
 def assert_results_are_kept(folder):

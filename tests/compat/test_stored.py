@@ -31,7 +31,7 @@ from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, wait_until
-from tests.compat.test_drills import assert_contains
+from tests.compat.summaries import assert_contains
 from tests.orchestration.commands.sweep.unmeasured import measure_nothing
 
 pytestmark = pytest.mark.usefixtures("no_charts")

@@ -1,0 +1,17 @@
+"""Compares a summary with the one that a released version wrote."""
+
+import pytest
+
+
+def assert_contains(new, old, rel=0):
+    """Fields may be added, and sentences reworded."""
+    if isinstance(old, dict):
+        for name in old.keys() - {"sentence"}:
+            assert_contains(new[name], old[name], rel)
+    elif isinstance(old, list):
+        for new_item, old_item in zip(new, old, strict=True):
+            assert_contains(new_item, old_item, rel)
+    elif rel and isinstance(old, float):
+        assert new == pytest.approx(old, rel=rel)
+    else:
+        assert new == old
