@@ -28,8 +28,9 @@ def select_on_windows(reads: Any, writes: Any, failures: Any, timeout_s: float) 
     """`select` with its rules there."""
     if not (reads or writes or failures):
         raise OSError(WSAEINVAL, "An invalid argument was supplied")
-    end_s = math.ceil((time.perf_counter() + timeout_s) / tick_s[0]) * tick_s[0]
-    left_s = end_s - time.perf_counter() if timeout_s else 0
+    now_s = time.perf_counter()
+    end_s = math.ceil((now_s + timeout_s) / tick_s[0]) * tick_s[0]
+    left_s = end_s - now_s if timeout_s else 0
     readable, writable, _ = _select(reads, {*writes, *failures}, (), left_s)
     refused = [file for file in writable if file in failures and not _has_connected(file)]
     return readable, [file for file in writable if file in writes and file not in refused], refused
