@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from orchestration.cli.main import run
 from orchestration.commands.compare.drill_results import Margin
 from orchestration.commands.compare.rehearsals import judge
-from tests.orchestration.commands.advise.rehearsed import NO_QUORUM
+from tests.orchestration.commands.advise.rehearsed import CRASH, NO_QUORUM
 from tests.orchestration.commands.rehearsal.simulated import STUCK, Behavior, save
 
 
@@ -58,4 +58,11 @@ def test_downtime_may_grow_by_the_margin_and_two_seconds(compare, new_s, margin,
 )
 def test_reads_must_still_continue(base, new, verdict):
     before, after = (replace(NO_QUORUM, reads=reads) for reads in (base, new))
+    assert judge(before, after, Margin(25, 2)) == verdict
+
+
+@pytest.mark.parametrize("field", ["lost", "app_lost", "app_duplicates"])
+@pytest.mark.parametrize(("new", "verdict"), [(2, "similar"), (22, "similar"), (90, "unclear")])
+def test_wrong_writes_may_grow_only_by_the_margin(field, new, verdict):
+    before, after = (replace(CRASH, **{field: count}) for count in (20, new))
     assert judge(before, after, Margin(25, 2)) == verdict

@@ -83,5 +83,12 @@ def test_applications_of_one_role_are_also_one_pool():
     assert (shared.connections, shared.commits_per_s) == (5, pytest.approx(75))
 
 
+def test_pool_that_grows_and_shrinks_has_its_largest_size():
+    sessions = Sessions()
+    for connections in (2, 8, 3):
+        sessions.add(1, [App("web", connections).group(1)])
+    assert [pool.connections for pool in sessions.pools(3, DURATION_S)] == [8]
+
+
 def test_client_that_connects_on_demand_has_no_pool():
     assert pools_of(App("php", 2, opened=1)) == {}

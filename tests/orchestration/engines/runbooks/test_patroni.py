@@ -9,6 +9,8 @@ from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.engines.patroni import PATRONI
 
+NEEDS_SHELL = pytest.mark.skipif(sys.platform == "win32", reason="the steps need a POSIX shell")
+
 
 def reading(names, *standbys):
     settings = {
@@ -61,7 +63,30 @@ def test_reading_of_a_released_version_has_only_k():
     assert "show-config" in runbook.configuration[0].code
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="the steps need a POSIX shell")
+def arguments_of_undo(runbook, folder):
+    script = f"patronictl() {{ printf '%s\\n' \"$@\"; }}\n{runbook.rollback[0].code}"
+    return subprocess.check_output(["sh", "-c", script], cwd=folder, text=True).splitlines()
+
+
+@NEEDS_SHELL
+def test_undo_restores_each_setting_to_its_saved_value(tmp_path):
+    before = reading("", "db2", "db3")
+    before.settings["synchronous_commit"] = "local"
+    config = (
+        "postgresql:\n  parameters:\n    synchronous_commit: local\n"
+        "synchronous_mode: false\nsynchronous_node_count: 2\n"
+    )
+    (tmp_path / "patroni-before-k1.yml").write_text(config, encoding="utf-8")
+    assert arguments_of_undo(runbook_for(before), tmp_path) == [
+        *("edit-config", "--force"),
+        *("-s", "synchronous_mode=false"),
+        *("-s", "synchronous_mode_strict="),
+        *("-s", "synchronous_node_count=2"),
+        *("-p", "synchronous_commit=local"),
+    ]
+
+
+@NEEDS_SHELL
 @pytest.mark.parametrize(
     ("saved", "restored"),
     [
@@ -80,6 +105,4 @@ def test_k_0_removes_the_owners_list_and_the_undo_restores_it(tmp_path, saved, r
     assert "-p synchronous_standby_names=null" in runbook.configuration[-1].code
     config = f"postgresql:\n  parameters:\n{saved}    work_mem: 8MB\nttl: 30\n"
     (tmp_path / "patroni-before-k0.yml").write_text(config, encoding="utf-8")
-    script = f"patronictl() {{ printf '%s\\n' \"$@\"; }}\n{runbook.rollback[0].code}"
-    words = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, text=True).splitlines()
-    assert f"synchronous_standby_names={restored}" in words
+    assert f"synchronous_standby_names={restored}" in arguments_of_undo(runbook, tmp_path)
