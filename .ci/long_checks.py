@@ -32,6 +32,7 @@ _ENGINES: Final = "engines/base engines/interface tests/orchestration/engines/te
 _MEMO: Final = "commands/advise runbook tests/journeys"
 _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
 _STATISTICS: Final = "analysis/percentiles analysis/changes findings/pooled findings/simulations"
+_TRIALS: Final = "load/measuring orchestration/trials findings/keeping_up"
 _POOLS: Final = "tests/pools pools.md"
 _REHEARSAL: Final = "rehears pooled_app base/dump"
 CHECKS: Final = (
@@ -51,6 +52,7 @@ CHECKS: Final = (
     Check("verdicts", 4, "commands/chaos histories/ campaigns/verdicts campaigns/mutations"),
     Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
+    Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
     Check("extended:searches", 5, f"{_STATISTICS} guarantees drill/recovery recovery_bounds"),
     Check(

@@ -52,7 +52,9 @@ PATHS_OF_PART = {
         "orchestration/findings/test_simulations.py",
     ),
 }
-PARTS = ("fixed", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
+# The part "quiet": slow tests with the marker `alone`, during which nothing else can run.
+QUIET_TESTS = re.compile(r"test_percentiles\.py::.*\[steady\]|::test_a_longer_warm_up_tells_")
+PARTS = ("fixed", "quiet", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
 # Their tests take a minute or more. Started last, they would leave the other workers idle.
 STARTED_FIRST = (
     "cluster/drill/test_rehearsal_guide.py",
@@ -90,6 +92,8 @@ def named_servers(item):
 
 
 def part_of(item):
+    if QUIET_TESTS.search(item.nodeid):
+        return "quiet"
     for part, paths in PATHS_OF_PART.items():
         if is_in(paths, item.path) and is_extended(item):
             return part
