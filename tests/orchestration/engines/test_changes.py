@@ -468,7 +468,7 @@ def test_listed_standby_that_is_down_is_reported(theirs, tmp_path, command, abse
 def test_parity_that_compares_no_replica_is_inconclusive(theirs, tmp_path):
     done = Tool(tmp_path).run("parity", "--attach", theirs.leader_url, QUORUMETER_PASSWORD=SECRET)
     assert done.returncode == 2
-    assert "could not be compared: follower1, follower2" in done.stderr
+    assert "follower1 and follower2 could not be compared" in done.stderr
 
 
 @pytest.mark.engines("postgres", "mariadb")
