@@ -3,8 +3,12 @@
 import json
 import re
 
+import pytest
+
 from tests.cluster.drill.rehearsing import LOCUSTFILE, MOSTLY_READS, SCHEMA, Rehearsal
 from tests.cluster.tool import run_folder
+
+pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
 
 S = 10**9
 LOG_SETTINGS = """
@@ -17,9 +21,6 @@ CREATE TRIGGER log_settings AFTER INSERT ON jobs FOR EACH ROW EXECUTE FUNCTION l
 """
 WITH_TAGGED_TASK = f"""
 from locust import tag
-import pytest
-
-pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
 {LOCUSTFILE}
     @tag("admin")
     @task
