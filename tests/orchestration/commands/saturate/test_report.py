@@ -70,7 +70,8 @@ def test_chart_labels_each_maximum_and_ends_at_the_next_rate(name):
     results = SATURATE.summarise(SATURATE.read(EXAMPLE / name)).results
     (axes,) = document_of(EXAMPLE / name).chart.draw().axes
     for result, label in zip(results, axes.texts[:-1], strict=True):
-        assert label.get_text().endswith(f" {rate_in_words(result.rate)}/s")
+        mark = "?" if result.breach else ""
+        assert label.get_text().endswith(f" {rate_in_words(result.rate)}/s{mark}")
         assert label.xy[0] == result.rate
     crosses = [line.get_xdata()[0] for line in axes.lines if line.get_marker() == "x"]
     assert crosses == [result.next_rate for result in results]
