@@ -26,11 +26,15 @@ from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.drill.verdict import judge
+from orchestration.commands.sweep.results import reported_configurations
+from orchestration.findings.waiting import doubt_about_wait
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
 from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 
 pytestmark = pytest.mark.extended
+
+ADVISE = "orchestration.commands.advise"
 
 
 class Outage(NamedTuple):
@@ -99,6 +103,17 @@ def templates():
     with tempfile.TemporaryDirectory() as folder:
         reports = Reports(Path(folder))
         return read_run(reports.root / reports.sweep()), read_drill(reports.root / reports.drill(1))
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _summarize_the_sweep_once():
+    """Every example has the same sweep, whose statistics take most of the time of its advice."""
+    sweep = templates()[0]
+    configurations, doubt = reported_configurations(sweep), doubt_about_wait(sweep.rows)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(f"{ADVISE}.results.reported_configurations", lambda _: configurations)
+        patch.setattr(f"{ADVISE}.facts.doubt_about_wait", lambda _: doubt)
+        yield
 
 
 def drill_of(story, name):
