@@ -1,5 +1,7 @@
 """A wait for one of the load generator's connections is not reported as the store's latency."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.cluster.tool import ROOT, rows_of
@@ -13,13 +15,17 @@ CLIENTS = {
     "sockets": ("kv", 600, ()),
     "pool": ("postgres", 400, ()),
     "mongodb-library": ("mongodb", 400, ()),
-    "SqlUser": ("postgres", 300, ("-f", f"{CHECKOUT}.py", "--init", f"{CHECKOUT}.sql")),
+    "SqlUser": ("postgres", 300, ("-f", "checkout.py", "--init", f"{CHECKOUT}.sql")),
     "pgbench": ("postgres", 20, ("--pgbench", "simple-update")),
 }
 
 
 @pytest.fixture
 def sweep(require_server, tool, tmp_path):
+    # On only 20 rows, the backlog would take almost as long to clear as a trial may last.
+    source = CHECKOUT.with_suffix(".py").read_text("utf-8")
+    Path("checkout.py").write_text(source.replace("randint(1, 20)", "randint(1, 20_000)"))
+
     def sweep(engine, rate, workload):
         require_server(engine)
         delay_ms = 300 if engine == "mongodb" else 1_000  # its start takes many round trips

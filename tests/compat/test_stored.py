@@ -120,7 +120,7 @@ def kept(stored, tmp_path, monkeypatch):
 
     try:
         with NodeClient() as control:
-            wait_until(is_ready, "the cluster is ready")
+            wait_until(is_ready, "the cluster is ready", 60)  # all nodes have yet to start
         yield children
     finally:
         for child in children:
