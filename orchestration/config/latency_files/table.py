@@ -58,7 +58,7 @@ _MISSING: Final = re.compile(
 # The label of a row that a spreadsheet computed from the others, such as "Max (ms):".
 _SUMMARY: Final = re.compile(
     r"(?:(?:grand |sub)?totals?|sum|count|average|avg|mean|median|min(?:imum)?|max(?:imum)?"
-    r"|(?:std?|standard)\.? ?dev(?:iation)?|p\d\d(?:\.?\d+)?)(?:[ .:].*)?",
+    r"|(?:std?|standard)\.? ?dev(?:iation)?|p(?:25|50|75|90|95|99\.?\d*))(?:[ .:].*)?",
     re.IGNORECASE,
 )
 _TWO_INTEGERS: Final = re.compile(r"(\d+),\d+(?:\.\d+)?")

@@ -160,7 +160,7 @@ def test_title_above_the_header_is_skipped_and_reported(title):
 
 
 @pytest.mark.parametrize(
-    "label", ["Total", "Grand Total", "AVERAGE:", "Max (ms)", "Std. dev.", "p99"]
+    "label", ["Total", "Grand Total", "AVERAGE:", "Max (ms)", "Std. dev.", "p99", "P99.9"]
 )
 @pytest.mark.parametrize("header", ["sample,rtt_ms", "elapsed,value"])
 def test_summary_rows_are_skipped_and_reported(header, label):
@@ -173,6 +173,11 @@ def test_summary_rows_are_skipped_and_reported(header, label):
 def test_label_of_every_row_is_not_a_summary(label):
     samples = read_table(["series,rtt_ms", *lines(label + ",{ms}")])
     assert (samples.times_ms, samples.skipped) == (TIMES, [])
+
+
+def test_numbered_probes_are_not_percentiles():
+    samples = read_table(["probe,rtt_ms", *(f"p{n},17.5" for n in range(1, 13))])
+    assert (samples.times_ms, samples.skipped) == ([17.5] * 12, [])
 
 
 @given(st.lists(st.text('0123456789.,;"\t -#e<=ms%:', max_size=12), max_size=14))
