@@ -232,11 +232,13 @@ def test_a_process_that_ignores_the_stop_request_is_killed(tmp_path):
 
 
 @has_sigterm
-def test_a_process_can_exit_gracefully(tmp_path):
+def test_a_process_can_exit_gracefully(tmp_path, monkeypatch):
     """A node closes its files, Locust writes its results."""
+    monkeypatch.setattr(processes, "GRACE_S", 60)  # on a busy machine, exiting can take seconds
+    # A Python handler would miss a signal that arrives just before a sleep begins.
     polite = (
-        "import signal, sys, time; signal.signal(signal.SIGTERM, lambda *_: sys.exit(7)); "
-        "print('here', flush=True); time.sleep(60)"
+        "import signal, sys; signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]); "
+        "print('here', flush=True); signal.sigwait([signal.SIGTERM]); sys.exit(7)"
     )
     child = processes.spawn([sys.executable, "-c", polite], os.environ, tmp_path / "log")
     while not (tmp_path / "log").read_text("utf-8"):
