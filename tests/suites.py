@@ -11,11 +11,14 @@ import inspect
 import os
 import re
 import shutil
+import sys
 from argparse import SUPPRESS
 from functools import cache
 from pathlib import Path
 
 import pytest
+
+from tests import forked_commands
 
 TESTS = Path(__file__).parent
 # The tests of whole processes, and those of the benchmarks and campaigns themselves.
@@ -163,6 +166,11 @@ def pytest_collection_modifyitems(config, items):
         (selected if all(includes(item) for includes in filters) else deselected).append(item)
     config.hook.pytest_deselected(items=deselected)
     items[:] = sorted(selected, key=lambda item: not is_in(STARTED_FIRST, item.path))
+
+
+@pytest.hookimpl(tryfirst=True)  # before any fixture, whatever its scope
+def pytest_runtest_setup(item):
+    forked_commands.is_allowed = sys.platform == "linux" and is_extended(item)
 
 
 def pytest_sessionfinish(session):

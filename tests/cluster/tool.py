@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import psutil
 
 from tests.cluster.nodes import clean_environment, wait_until
+from tests.forked_commands import run_to_end
 from tests.without_charts import command_line
 
 if TYPE_CHECKING:
@@ -49,16 +50,7 @@ class Tool:
         self, *arguments: str | Path, folder: Path | None = None, **environment: str
     ) -> subprocess.CompletedProcess[str]:
         """Runs the command to its end."""
-        return subprocess.run(
-            self.command(*arguments),
-            env={**self.environment, **environment},
-            cwd=folder,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=300,  # for a hang; a short run can take two minutes on a busy machine
-            check=False,
-        )
+        return run_to_end(self.command(*arguments), self.environment | environment, folder)
 
     @contextlib.contextmanager
     def started(self, *arguments: str | Path) -> Iterator[subprocess.Popen[str]]:

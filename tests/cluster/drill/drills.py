@@ -8,6 +8,7 @@ import sys
 import time
 from contextlib import contextmanager
 
+from tests.forked_commands import run_to_end
 from tests.without_charts import command_line
 
 TIMEOUT_S = 90.0
@@ -98,15 +99,7 @@ class Drill:
 
     def run_later(self, *arguments):
         """Runs another command with the same state folder."""
-        return subprocess.run(
-            command_line(*arguments),
-            env=self.variables,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
+        return run_to_end(command_line(*arguments), self.variables)
 
 
 @contextmanager

@@ -4,7 +4,6 @@ import itertools
 import os
 import re
 import shlex
-import subprocess
 import sys
 import threading
 from functools import partial
@@ -12,6 +11,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 from orchestration.engines.interface.managers import MANAGERS
 from tests.cluster.nodes import wait_until
+from tests.forked_commands import run_to_end
 from tests.orchestration.engines.runbooks.memos import Memo
 from tests.orchestration.engines.runbooks.sites import SITES, shell
 from tests.orchestration.engines.runbooks.stock import HOST, blocked, frozen
@@ -37,18 +37,11 @@ class Owner:
         self.site, self.folder = site, folder
 
     def run(self, *arguments):
-        done = subprocess.run(
-            command_line(*arguments),
-            cwd=self.folder,
-            env={**os.environ, "COLUMNS": "1000", **self.site.variables},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            check=False,
-        )
-        sys.stdout.write(f"\n$ quorumeter {shlex.join(arguments)}\n{done.stdout}")
-        return done.stdout
+        environment = {**os.environ, "COLUMNS": "1000", **self.site.variables}
+        done = run_to_end(command_line(*arguments), environment, self.folder)
+        output = f"{done.stderr}\n{done.stdout}"
+        sys.stdout.write(f"\n$ quorumeter {shlex.join(arguments)}\n{output}")
+        return output
 
     def measure(self, *arguments):
         """A busy machine can make any run inconclusive, so only its report shows that it ran."""

@@ -1,0 +1,98 @@
+"""Runs the `quorumeter` command to its end, in a fork of a process that has already imported it.
+
+This saves one or two seconds of CPU time per command. `tests.suites` allows it for the extended
+suite on Linux. The default suite, and tests that send a signal, start ordinary processes.
+
+Usage in the fork: ``python -m tests.forked_commands FOLDER STDOUT MODULE ARGUMENTS``
+"""
+
+import atexit
+import os
+import runpy
+import signal
+import subprocess
+import sys
+import threading
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from orchestration.system.forking import ForkServer
+
+PRELOAD = (
+    "orchestration.cli.main",
+    *(
+        f"orchestration.commands.{name}.command"
+        for name in ("sweep", "drill", "chaos", "rehearsal", "advise", "estimate")
+    ),
+    "orchestration.engines.kv.background",
+    "orchestration.engines.postgres.local",
+    "psycopg",
+    "scipy.special",
+    "matplotlib.figure",
+    "matplotlib.backends.backend_agg",
+    "matplotlib.backends.backend_svg",
+)
+# A process reads these when it starts, so they would have no effect in a fork.
+STARTUP_VARIABLES = ("PYTHON", "LANG", "LC_", "TZ", "LD_", "COVERAGE_")
+TIMEOUT_S = 300  # for a hang; a short run can take two minutes on a busy machine
+is_allowed = False
+
+
+def run_to_end(command, environment, folder=None):
+    """Like `subprocess.run`, for a command from `command_line`. Captures the output as text."""
+    # The server would end with the thread that starts it.
+    if is_allowed and threading.current_thread() is threading.main_thread():
+        startup = tuple(
+            pair for pair in environment.items() if pair[0].startswith(STARTUP_VARIABLES)
+        )
+        return _run_forked(_server(startup), command, environment, folder or Path.cwd())
+    return subprocess.run(
+        command,
+        env=environment,
+        cwd=folder,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+        check=False,
+    )
+
+
+@cache
+def _server(startup_variables):
+    server = ForkServer(PRELOAD, {**os.environ, **dict(startup_variables)})
+    atexit.register(server.stop)
+    return server
+
+
+def _run_forked(server, command, environment, folder):
+    with TemporaryDirectory() as scratch:
+        stdout, stderr = Path(scratch, "stdout"), Path(scratch, "stderr")
+        stdout.touch()
+        arguments = [str(Path(folder).resolve()), str(stdout), *command[command.index("-m") + 1 :]]
+        process = server.spawn(
+            [sys.executable, "-m", __name__, *arguments], environment, stderr, name="quorumeter"
+        )
+        try:
+            exit_code = process.wait(TIMEOUT_S)
+        finally:
+            if process.returncode is None:
+                with suppress(ProcessLookupError):
+                    os.kill(process.pid, signal.SIGKILL)
+        return subprocess.CompletedProcess(
+            command, exit_code, stdout.read_text(), stderr.read_text()
+        )
+
+
+def _become_command(folder, stdout, module, *arguments):
+    os.chdir(folder)
+    with Path(stdout).open("ab") as file:
+        os.dup2(file.fileno(), sys.stdout.fileno())
+    sys.argv[1:] = arguments
+    runpy.run_module(module, run_name="__main__", alter_sys=True)
+
+
+if __name__ == "__main__":
+    _become_command(*sys.argv[1:])
