@@ -429,7 +429,8 @@ def browser(session: nox.Session) -> None:
     """Test the reports, the live page, the manual and cross-site protection (needs Chromium)."""
     docs(session)
     install(session, "dev")
-    install_servers(session)  # one test of the live page needs PostgreSQL, or is skipped
+    # One test of the live page needs PostgreSQL, or is skipped.
+    install_programs(session, "servers", *SERVERS["servers"])
     run(session, "pytest", "--numprocesses=2", "--dist=loadfile", "tests/browser", *session.posargs)
 
 

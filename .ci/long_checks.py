@@ -42,7 +42,7 @@ CHECKS: Final = (
     Check("power", 3, "kv_app/storage campaigns/power"),
     Check("oldest_packages", 3, "pyproject.toml"),
     Check("oldest_python_full", 6, f"{_DEPENDENCIES} tests/conftest.py"),
-    Check("newest_python_full", 6, f"{_DEPENDENCIES} tests/conftest.py"),
+    Check("newest_python_full", 8, f"{_DEPENDENCIES} tests/conftest.py orchestration/system"),
     Check("failovers", 3, "kv_app/failover campaigns/failovers"),
     Check("kills", 2, "kv_app/storage kv_app/replica/ campaigns/kills"),
     Check("truth", 4, "load/measuring load/sending trials/audit tests/truth"),
