@@ -12,6 +12,7 @@ from tempfile import TemporaryDirectory, mkdtemp
 import pytest
 
 from orchestration.engines.kv.local import NODE_VARIABLES
+from tests.startup import ports_in_turn
 
 ROOT = Path(__file__).parents[1]
 WORKLOAD_VARIABLES = {
@@ -37,6 +38,9 @@ def pytest_configure(config):
     state = TemporaryDirectory(prefix="quorumeter-tests-", ignore_cleanup_errors=True)
     config.add_cleanup(state.cleanup)
     os.environ["QUORUMETER_STATE_DIR"] = state.name
+    # Workers inherit the counter, and .ci/run names one for all of its steps.
+    os.environ.setdefault(ports_in_turn.COUNTER, str(Path(state.name, "ports")))
+    ports_in_turn.install()
     # Child processes import this tree, whatever their working directory.
     paths = [str(ROOT), os.environ.get("PYTHONPATH"), str(ROOT / "tests/startup")]
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))

@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+from orchestration.system.network import free_ports
+
 INNER_TEST = """
 import os
 from pathlib import Path
@@ -44,3 +46,12 @@ def test_a_test_has_its_own_reports_state_and_variables(tmp_path):
         check=False,
     )
     assert b"2 passed" in done.stdout, done.stdout + done.stderr
+
+
+def test_no_port_is_given_to_two_processes():
+    """If they were drawn at random, about 20 of these would be repeated."""
+    code = "from orchestration.system.network import free_ports; print(*free_ports(100))"
+    ports = [port for _ in range(5) for port in free_ports(100)]
+    for _ in range(2):
+        ports += map(int, subprocess.check_output([sys.executable, "-c", code]).split())
+    assert len(set(ports)) == len(ports) == 700

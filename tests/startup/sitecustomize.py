@@ -1,13 +1,12 @@
-"""Halves the time that Locust takes to start. Python runs this in each process that a test starts.
-
-While gevent patches the standard library, it searches all installed packages for plugins 25 times.
-This lets it reuse the result of the first search.
-"""
+"""Python runs this in each process that a test starts. It saves CPU time, and separates ports."""
 
 import sys
 
+import ports_in_turn
+
 
 def search_only_once():
+    """Halves Locust's start, during which gevent searches all packages for plugins 25 times."""
     from importlib import metadata  # noqa: PLC0415 - most processes do not need it
 
     search, installed = metadata.entry_points, metadata.entry_points()
@@ -29,3 +28,4 @@ class GeventWatcher:
 
 
 sys.meta_path.insert(0, GeventWatcher)
+ports_in_turn.install()
