@@ -37,17 +37,20 @@ PRELOAD = (
 # A process reads these when it starts, so they would have no effect in a fork.
 STARTUP_VARIABLES = ("PYTHON", "LANG", "LC_", "TZ", "LD_", "COVERAGE_")
 TIMEOUT_S = 300  # for a hang; a short run can take two minutes on a busy machine
-is_allowed = False
+_is_allowed = False
+
+
+def allow(is_allowed):
+    """Call this before each test, while the variables are still those of the session."""
+    global _is_allowed  # noqa: PLW0603 - helpers that run commands have no access to the test
+    _is_allowed = is_allowed
+    _session_variables()
 
 
 def run_to_end(command, environment, folder=None):
     """Like `subprocess.run`, for a command from `command_line`. Captures the output as text."""
-    # The server would end with the thread that starts it.
-    if is_allowed and threading.current_thread() is threading.main_thread():
-        startup = tuple(
-            pair for pair in environment.items() if pair[0].startswith(STARTUP_VARIABLES)
-        )
-        return _run_forked(_server(startup), command, environment, folder or Path.cwd())
+    if _can_fork(environment):
+        return _run_forked(command, environment, folder or Path.cwd())
     return subprocess.run(
         command,
         env=environment,
@@ -60,19 +63,32 @@ def run_to_end(command, environment, folder=None):
     )
 
 
+def _can_fork(environment):
+    # The server would end with the thread that starts it.
+    if not _is_allowed or threading.current_thread() is not threading.main_thread():
+        return False
+    changed = environment.items() ^ _session_variables().items()
+    return not any(name.startswith(STARTUP_VARIABLES) for name, _ in changed)
+
+
 @cache
-def _server(startup_variables):
-    server = ForkServer(PRELOAD, {**os.environ, **dict(startup_variables)})
+def _session_variables():
+    return dict(os.environ)
+
+
+@cache
+def _server():
+    server = ForkServer(PRELOAD, _session_variables())
     atexit.register(server.stop)
     return server
 
 
-def _run_forked(server, command, environment, folder):
+def _run_forked(command, environment, folder):
     with TemporaryDirectory() as scratch:
         stdout, stderr = Path(scratch, "stdout"), Path(scratch, "stderr")
         stdout.touch()
         arguments = [str(Path(folder).resolve()), str(stdout), *command[command.index("-m") + 1 :]]
-        process = server.spawn(
+        process = _server().spawn(
             [sys.executable, "-m", __name__, *arguments], environment, stderr, name="quorumeter"
         )
         try:

@@ -170,7 +170,7 @@ def pytest_collection_modifyitems(config, items):
 
 @pytest.hookimpl(tryfirst=True)  # before any fixture, whatever its scope
 def pytest_runtest_setup(item):
-    forked_commands.is_allowed = sys.platform == "linux" and is_extended(item)
+    forked_commands.allow(sys.platform == "linux" and is_extended(item))
 
 
 def pytest_sessionfinish(session):

@@ -39,8 +39,8 @@ class Owner:
     def run(self, *arguments):
         environment = {**os.environ, "COLUMNS": "1000", **self.site.variables}
         done = run_to_end(command_line(*arguments), environment, self.folder)
-        output = f"{done.stderr}\n{done.stdout}"
-        sys.stdout.write(f"\n$ quorumeter {shlex.join(arguments)}\n{output}")
+        output = f"\n{done.stderr}{done.stdout}"
+        sys.stdout.write(f"\n$ quorumeter {shlex.join(arguments)}{output}")
         return output
 
     def measure(self, *arguments):
