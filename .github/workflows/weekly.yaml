@@ -1,4 +1,4 @@
-# Runs each long check of .ci/long_checks.py in a job of its own. To repeat one, run `.ci/run CHECK`.
+# Runs each long check of .ci/choose_checks.py in a job of its own. To repeat one, run `.ci/run CHECK`.
 # This workflow passes actionlint, but has not run on GitHub.
 name: Weekly
 on:
@@ -19,7 +19,7 @@ jobs:
       - id: list
         shell: bash
         run: |
-          checks=$(python3 .ci/long_checks.py all | jq -Rc 'split(" ") - ["containers"]')
+          checks=$(python3 .ci/choose_checks.py all | jq -Rc 'split(" ") - ["containers"]')
           echo "checks=$checks" >> "$GITHUB_OUTPUT"
   check:
     needs: list

@@ -12,7 +12,7 @@ import pytest
 from tests.docs.pages import ROOT, table_after
 from tests.suites import PARTS
 
-SCRIPT = ROOT / ".ci/long_checks.py"
+SCRIPT = ROOT / ".ci/choose_checks.py"
 PAGE = ROOT / "docs/testing.md"
 
 
@@ -81,6 +81,20 @@ def test_failed_command_fails_its_step_and_the_run_but_later_steps_run(
     assert finished == [name for name in "abcdef" if name != failing]
     expected = (1, f"Failed steps: {failing}") if failing else (0, "All steps passed.")
     assert (done.returncode, done.stdout.splitlines()[-1]) == expected
+
+
+@pytest.mark.parametrize(("arguments", "checks"), [(["lint", "typo"], ""), ([], "packaging typo")])
+def test_unknown_step_is_refused_before_any_runs(require_program, arguments, checks):
+    done = subprocess.run(
+        [require_program("bash"), ROOT / ".ci/run", *arguments],
+        env=os.environ | {"CI_CHECKS": checks},
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert (done.returncode, done.stdout) == (64, "")
+    assert 'there is no step "typo"' in done.stderr
 
 
 def test_fixed_part_runs_each_step_that_the_page_lists():

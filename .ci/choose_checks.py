@@ -1,8 +1,8 @@
 """Lists the long checks, which together take hours. Run it in the repository.
 
-long_checks.py            describes those that cover the change
-long_checks.py required   names those that .ci/run adds to its fixed part for the change
-long_checks.py all        names all of them
+choose_checks.py            describes those that cover the change
+choose_checks.py required   names those that .ci/run adds to its fixed part for the change
+choose_checks.py all        names all of them
 """
 
 import os
