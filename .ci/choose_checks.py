@@ -41,6 +41,8 @@ CHECKS: Final = (
     Check("every_engine", 4, "orchestration/engines/*/local.py commands/engines load/drivers"),
     Check("power", 3, "kv_app/storage campaigns/power"),
     Check("oldest_packages", 3, "pyproject.toml"),
+    Check("pip_fallback", 2, f"{_DEPENDENCIES} noxfile.py"),
+    Check("browser_audits", 3, "orchestration/report report.py docs/site tests/browser"),
     Check("oldest_python_full", 6, f"{_DEPENDENCIES} tests/conftest.py"),
     Check("newest_python_full", 8, f"{_DEPENDENCIES} tests/conftest.py orchestration/system"),
     Check("failovers", 3, "kv_app/failover campaigns/failovers"),
@@ -98,7 +100,7 @@ CHECKS: Final = (
     Check("rehearsals:test_healthy", 8, _REHEARSAL),
     Check("rehearsals:test_writes", 10, _REHEARSAL),
     Check("members:test_members", 17, _MEMBERS),
-    Check("packaging", 10, f"{_DEPENDENCIES} tests/packaging"),
+    Check("packaging", 10, f"{_DEPENDENCIES} installation.py tests/packaging"),
     Check("containers", 10, f"{_DEPENDENCIES} {_CONTAINERS}"),
     Check("wine_full", 20, "orchestration/system windows- tests/platforms"),
 )

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, settings
 pytest_plugins = ["tests.isolation", "tests.suites", "tests.xprocess_records"]
 
 # Time limits would make the result depend on the load of the machine. Every run tries the same
-# examples, unless --hypothesis-seed chooses others. tests_full and CI use the profile "thorough".
+# examples, unless --hypothesis-seed chooses others. tests_full uses the profile "thorough".
 settings.register_profile(
     "thorough",
     max_examples=100,
