@@ -315,6 +315,15 @@ def take_step(log, model, name, argument):
             model.clear()
 
 
+def test_trim_passes_over_a_position_that_the_replica_lacks():
+    log = EntryLog(1, NO_LIMIT)
+    entries = [make_record(seq).entry for seq in (1, 3, 4)]
+    log.extend(entries)
+    log.trim(4)
+    assert (log.above(0), log.last_dropped_seq) == (entries[2:], 3)
+    assert log.size_bytes == size_of(entries[2:])
+
+
 def size_of(entries):
     return sum(estimated_bytes(entry) for entry in entries)
 
