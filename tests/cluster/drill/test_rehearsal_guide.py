@@ -62,5 +62,6 @@ def test_shop_fails_two_faults(tool, shop):
 
 
 def test_asynchronous_replication_loses_orders(tool, shop):
-    faults = rehearse(tool, shop, *ASYNCHRONOUS, "--timeout=10s", exit_code=1)
+    """On a busy machine, the crash can take longer than the log needs on the guide's link."""
+    faults = rehearse(tool, shop, *ASYNCHRONOUS, "--delay=2000", "--timeout=10s", exit_code=1)
     assert faults["crash"]["app_lost"] > 0
