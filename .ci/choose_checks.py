@@ -55,6 +55,7 @@ CHECKS: Final = (
     Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
     Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
+    Check("extended:examples", 3, "shop plugin engines/interface saturate commands/advise"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
     Check("extended:searches", 5, f"{_STATISTICS} guarantees drill/recovery recovery_bounds"),
     Check(

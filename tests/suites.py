@@ -55,14 +55,20 @@ PATHS_OF_PART = {
         "orchestration/findings/test_simulations.py",
     ),
 }
-# The part "quiet": slow tests with the marker `alone`, during which nothing else can run.
-QUIET_TESTS = re.compile(r"test_percentiles\.py::.*\[steady\]|::test_a_longer_warm_up_tells_")
-PARTS = ("fixed", "quiet", *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
+# Patterns for the IDs of single tests that are in another part.
+TESTS_OF_PART = {
+    # Slow tests with the marker `alone`, during which nothing else can run.
+    "quiet": re.compile(r"test_percentiles\.py::.*\[steady\]|::test_a_longer_warm_up_tells_"),
+    # Each takes over a minute, and the fixed part has another run of the same example.
+    "examples": re.compile(
+        r"test_shop_example\.py::test_(the_pool|saturate)_|test_plugin\.py::test_every_command_"
+    ),
+}
+PARTS = ("fixed", *TESTS_OF_PART, *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
 # Their tests take a minute or more. Started last, they would leave the other workers idle.
 STARTED_FIRST = (
     "cluster/drill/test_rehearsal_guide.py",
     "cluster/test_one_scenario.py",
-    "cluster/test_plugin.py",
     "cluster/test_shop_example.py",
     "compat/test_defaults.py",
 )
@@ -95,8 +101,9 @@ def named_servers(item):
 
 
 def part_of(item):
-    if QUIET_TESTS.search(item.nodeid):
-        return "quiet"
+    for part, pattern in TESTS_OF_PART.items():
+        if pattern.search(item.nodeid):
+            return part
     for part, paths in PATHS_OF_PART.items():
         if is_in(paths, item.path) and is_extended(item):
             return part
