@@ -138,9 +138,9 @@ class Members:
         # Refuse before identifying the caller, which is slow.
         if member in self._cut_off:
             raise ConnectionRefusedError
-        port = near.getpeername()[1]
+        ports = near.getpeername()[1], near.getsockname()[1]
         far = socket.create_connection((HOST, target))
-        caller = self._caller(port)
+        caller = self._caller(*ports)
         with self._lock:
             if (ends := {caller, member}) & self._cut_off:
                 far.close()
@@ -162,10 +162,10 @@ class Members:
             return self._links[(sender or leader) - 1].ack_ms
         return self._links[(receiver or leader) - 1].draw_ms()
 
-    def _caller(self, port: int) -> int | None:
-        """The member that has connected from this port; None if it is another program."""
+    def _caller(self, from_port: int, to_port: int) -> int | None:
+        """The member that has made this connection; None if it is another program."""
         with suppress(psutil.Error):
-            if (process := _process_at(port)) is not None:
+            if (process := _process_at(from_port, to_port)) is not None:
                 ancestry = {process.pid, *(parent.pid for parent in process.parents())}
                 for member, (pid, pid_file) in [*self.processes.items()]:
                     server = processes.server_of(pid_file)
@@ -174,15 +174,20 @@ class Members:
         return None
 
 
-def _process_at(port: int) -> psutil.Process | None:
-    """The process that has connected from this port; takes about 30 ms."""
+def _process_at(from_port: int, to_port: int) -> psutil.Process | None:
+    """The process that has made this connection; takes about 30 ms."""
+
+    def is_wanted(entry: Any) -> bool:
+        # Connections to different servers can have the same local port.
+        return (*entry.laddr[1:], *entry.raddr[1:]) == (from_port, to_port)
+
     with suppress(psutil.AccessDenied):
-        pids = (entry.pid for entry in network.connections("tcp4") if entry.laddr[1:] == (port,))
+        pids = (entry.pid for entry in network.connections("tcp4") if is_wanted(entry))
         return next(map(psutil.Process, filter(None, pids)), None)
     # On macOS only root gets that list. On Linux, this loop takes 30 ms per process.
     for process in psutil.process_iter():
         with suppress(psutil.Error):
-            if any(entry.laddr.port == port for entry in process.net_connections("tcp4")):
+            if any(map(is_wanted, process.net_connections("tcp4"))):
                 return process
     return None
 

@@ -208,20 +208,30 @@ def test_connection_that_began_before_a_redirect_does_not_reach_the_old_leader(m
             link._connect(follower)
 
 
+def connection(from_port, to_port, pid):
+    return SimpleNamespace(laddr=("127.0.0.1", from_port), raddr=("127.0.0.1", to_port), pid=pid)
+
+
+def test_caller_is_not_confused_with_a_process_that_has_the_same_local_port(monkeypatch):
+    listed = [connection(5, 7, os.getppid()), connection(5, 6, os.getpid())]
+    monkeypatch.setattr(psutil, "net_connections", lambda _kind: listed)
+    assert _process_at(5, 6) == psutil.Process()
+
+
 def test_caller_is_found_although_windows_fails_to_list_changing_connections(monkeypatch):
     failures = [RuntimeError("GetExtendedTcpTable failed")] * 2
 
     def connections(_kind):
         if failures:
             raise failures.pop()
-        return [SimpleNamespace(laddr=("127.0.0.1", 5), pid=os.getpid())]
+        return [connection(5, 6, os.getpid())]
 
     monkeypatch.setattr(psutil, "net_connections", connections)
-    assert _process_at(5) == psutil.Process()
+    assert _process_at(5, 6) == psutil.Process()
     failures += [RuntimeError("GetExtendedTcpTable failed")] * 100
     # The relay survives this error, and refuses only that connection.
     with pytest.raises(OSError, match="GetExtendedTcpTable"):
-        _process_at(5)
+        _process_at(5, 6)
 
 
 def test_the_overhead_is_measured_without_a_flag_that_windows_rejects(tmp_path, monkeypatch):
