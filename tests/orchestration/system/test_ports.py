@@ -2,6 +2,7 @@
 
 import errno
 import socket
+import sys
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,7 @@ def test_ports_are_free_and_differ():
         socket.create_server((network.HOST, port)).close()
 
 
-@pytest.mark.skipif(not OUTGOING.exists(), reason="the system does not tell its range")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the range in a file")
 def test_no_outgoing_connection_takes_the_port_of_a_server_that_is_down():
     """Not even by chance: systems give these connections ports of another range."""
     assert max(network.PORTS) < int(OUTGOING.read_text("utf-8").split()[0])
