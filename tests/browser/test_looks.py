@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from typing import Any
 
 import pytest
 
 from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
+from tests.chromium import find_chromium
 from tests.orchestration.report import simulated
 
-CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 MEASURE = """
 <script>
   if (innerWidth < 1000) for (const fold of document.querySelectorAll("details")) fold.open = true;
@@ -53,8 +52,7 @@ def page(tmp_path_factory):
 
 def measured(page, *options):
     """Return the page's layout measurements in a browser with these options."""
-    assert CHROMIUM, "These tests need chromium on the PATH."
-    command = [CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
+    command = [find_chromium(), "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     profile = f"--user-data-dir={page.parent / 'profile'}"
     done = subprocess.run(
         [*command, profile, *options, page.as_uri()],

@@ -11,7 +11,6 @@ import functools
 import json
 import os
 import queue
-import shutil
 import signal
 import socket
 import subprocess
@@ -31,10 +30,10 @@ from kv_app.core.calls import Probe, Seal
 from kv_app.core.membership import Promise
 from kv_app.core.messages import PROTOCOL_VERSION, Hello
 from orchestration.system.network import HOST, free_ports
+from tests.chromium import find_chromium
 
 ROOT = Path(__file__).parents[2]
 PAGE = Path(__file__).with_name("attack.html").read_text(encoding="utf-8")
-BROWSER = shutil.which("chromium") or shutil.which("chromium-browser")
 WAIT_S = 30.0
 # Of another site, of another port of this machine, of a frame without an origin, and of a site
 # whose name is made to point at the node once the page is there.
@@ -135,9 +134,8 @@ def site(port, config, reports):
 @contextlib.contextmanager
 def browser(url, profile):
     """Shows a page in a browser; every name below ``example`` is this machine."""
-    assert BROWSER is not None, "There is no chromium here; install it."
     command = [
-        BROWSER,
+        find_chromium(),
         "--headless=new",
         "--no-sandbox",
         "--disable-gpu",

@@ -11,6 +11,7 @@ from playwright.sync_api import sync_playwright
 
 from orchestration.system.network import HOST, free_ports
 from tests.browser.live_page import expect_loss, press
+from tests.chromium import find_chromium
 from tests.cluster.drill import advice
 from tests.cluster.drill.patroni import SECRET, running_patroni
 from tests.cluster.shop_script import script_of
@@ -78,7 +79,7 @@ def running_shop(database_url):
 
 def capture_live_page(scratch, links):
     with playing(Tool(scratch), links, "--k=2") as web, sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        browser = playwright.chromium.launch(executable_path=find_chromium())
         page = browser.new_page(viewport={"width": 1280, "height": 880})
         page.goto(web.page)
         page.wait_for_timeout(CLICK_INTERVAL_MS)

@@ -14,6 +14,7 @@ import httpx
 import pytest
 
 from orchestration.trials.locust import locustfile_path
+from tests import chromium
 from tests.orchestration.load.web_form import FORM, TOKEN, wait_for, web_ui
 
 pytestmark = pytest.mark.extended  # each test starts Locust
@@ -198,8 +199,8 @@ def test_form_shows_host_k_and_rate_without_scrolling_and_in_tab_order(
     tmp_path, store, require_program
 ):
     """This runs in a browser, because the layout depends on Locust's internal names."""
-    chromium = require_program("chromium", "chromium-browser")
-    command = [chromium, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
+    browser = require_program(*chromium.NAMES)
+    command = [browser, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     command += [f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=20000"]
     command.append("--window-size=1366,768")
     with web_ui(tmp_path, store, locustfile=MEASURED) as url:
