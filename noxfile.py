@@ -344,12 +344,19 @@ def docs(session: nox.Session) -> None:
 def tests_full(session: nox.Session) -> None:
     """Run the default and the extended suite; fail if a database server is missing."""
     install(session, "dev")
-    install_servers(session)
-    run(session, "python", "-m", "tests.check_servers")
-    # Arguments may select tests of only one of the two groups, but not of neither.
-    if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
+    is_fixed_part = [word for word in session.posargs if "--part" in word] == ["--part=fixed"]
+    if is_fixed_part:
+        install_programs(session, "servers", *SERVERS["servers"])
+        run(session, "python", "-m", "tests.check_servers", "postgres")
+    else:
+        install_servers(session)
+        run(session, "python", "-m", "tests.check_servers")
+    # Arguments may select tests of only one of the two groups, but not of neither. The first group
+    # is collected ten times faster.
+    probes = (collect(session, "-m", group, *session.posargs) for group in ("alone", "not alone"))
+    if all(probe.returncode == NO_TESTS_COLLECTED for probe in probes):
         session.error("No test matches the arguments.")
-    in_parallel = FIXED_PART_IN_PARALLEL if "--part=fixed" in session.posargs else IN_PARALLEL
+    in_parallel = FIXED_PART_IN_PARALLEL if is_fixed_part else IN_PARALLEL
     run_group = partial(
         run,
         session,

@@ -1,4 +1,7 @@
-"""Lists the servers and proxies that are not installed, and exits with code 1 if there are any."""
+"""Lists the servers and proxies that are not installed, and exits with code 1 if there are any.
+
+Arguments name the engines to check. The default is all of them.
+"""
 
 import shutil
 import sys
@@ -8,8 +11,8 @@ from orchestration.engines.interface.registry import ENGINES
 from tests.cluster.drill.proxies import HAPROXY, PGBOUNCER, PGPOOL
 
 
-def main():
-    reasons = {name: availability(engine).why_not for name, engine in ENGINES.items()}
+def main(engines):
+    reasons = {name: availability(ENGINES[name]).why_not for name in engines}
     for names in (HAPROXY, PGBOUNCER, PGPOOL):
         reasons[names[0]] = "" if any(map(shutil.which, names)) else "It was not found."
     missing = [f"  {name}: {reason}" for name, reason in reasons.items() if reason]
@@ -19,4 +22,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1:] or list(ENGINES))

@@ -103,7 +103,7 @@ def test_fixed_part_runs_each_step_that_the_page_lists():
     accepted = re.search(r"fixed_steps=\((.+)\)", script)[1].split()
     words = re.findall(r"\w+", re.search(r"fixed_part\(\) \{([^}]+)", script)[1])
     assert sorted(accepted) == listed
-    assert sorted(word for word in words if word not in {"together", "steps"}) == listed
+    assert sorted(set(words) - {"together", "debian_packages"}) == listed
 
 
 def test_each_part_but_the_fixed_one_is_a_long_check(ci):
