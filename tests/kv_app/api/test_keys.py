@@ -401,18 +401,16 @@ async def test_dump_holds_all_keys_that_have_a_value():
     """It is streamed in parts, and is one JSON document however many there are."""
     async with serving() as client:
         assert (await client.get("/dump")).json() == {}
-        expected = {}
-        for number in range(1_200):
-            await client.put(f"/kv/k{number}", json={"value": str(number)})
-            if number % 2:
-                await client.delete(f"/kv/k{number}")
-            else:
-                expected[f"k{number}"] = str(number)
+        operations = [{"op": "put", "key": f"k{n}", "value": str(n)} for n in range(1_200)]
+        operations += [{"op": "delete", "key": f"k{n}"} for n in range(1, 1_200, 2)]
+        for start in range(0, len(operations), 100):
+            await client.post("/kv", json={"operations": operations[start : start + 100]})
+        expected = {f"k{n}": str(n) for n in range(0, 1_200, 2)}
         assert (await client.get("/dump")).json() == expected
         status = (await client.get("/admin/replica-status")).json()
         assert status["leader"] == expected
         assert (status["followers"], status["positions"]) == ({}, {})
-        assert (status["last_seq"], status["stable_seq"]) == (1_800, 1_800)
+        assert (status["last_seq"], status["stable_seq"]) == (18, 18)  # one per batch
 
 
 @pytest.mark.parametrize(
