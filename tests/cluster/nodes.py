@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).parents[2]
 START_TIMEOUT_S = 60.0
 WAIT_TIMEOUT_S = 15.0
+PROMOTION_ATTEMPTS = 3
 POLL_S = 0.02
 # Retry interval for an absent node; shorter than the default, because tests wait for it.
 RECONNECT_MAX_S = 0.1
@@ -212,6 +213,16 @@ class Cluster:
     def admin(self, path: str, **body: Any) -> httpx.Response:
         """Posts to a path under ``/admin``."""
         return self.client.post(f"{self.leader.url}/admin/{path}", json=body)
+
+    def promote(self, node: Node, **body: Any) -> dict[str, Any]:
+        """Promotes a node and returns its answer. A refusal is retried, because nodes on a busy
+        machine can miss the deadlines of a promotion."""
+        for _ in range(PROMOTION_ATTEMPTS):
+            answer = self.client.post(f"{node.url}/admin/promote", json=body)
+            if answer.status_code != 409:
+                break
+        assert answer.status_code == 200, answer.text
+        return dict(answer.json())
 
     def links(self) -> dict[str, Any]:
         """Return each follower's position by name."""

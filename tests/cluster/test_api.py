@@ -119,9 +119,6 @@ def test_unequal_followers_are_shown_and_merged_by_a_promotion(make_cluster):
     def get(node, path):
         return cluster.client.get(f"{node.url}/{path}").json()
 
-    def promote(**body):
-        return cluster.client.post(f"{first.url}/admin/promote", json=body).json()
-
     for keys, slow in (("ab", []), ("cdef", [first]), ("g", [third])):
         links = {node.url: {"delay_ms": [3_000_000]} for node in slow}
         cluster.admin("delays", min_delay_ms=0, max_delay_ms=0, links=links).raise_for_status()
@@ -138,7 +135,7 @@ def test_unequal_followers_are_shown_and_merged_by_a_promotion(make_cluster):
     status, digests = (
         get(cluster.leader, f"admin/{path}") for path in ("replica-status", "digests")
     )
-    previewed = {node["url"]: node for node in promote(dry_run=True)["nodes"]}
+    previewed = {node["url"]: node for node in cluster.promote(first, dry_run=True)["nodes"]}
     for node, keys, expected in zip(
         cluster.followers, ("abg", "abcdefg", "abcdef"), positions, strict=True
     ):
@@ -151,9 +148,10 @@ def test_unequal_followers_are_shown_and_merged_by_a_promotion(make_cluster):
         )
 
     urls = [node.url for node in cluster.followers]
-    refusal = promote(members=urls[:2])["error"]
+    refused = cluster.client.post(f"{first.url}/admin/promote", json={"members": urls[:2]})
+    refusal = refused.json()["error"]
     assert itemgetter("reason", "sealed", "required")(refusal) == ("too_few_followers", 2, 3)
-    promoted = promote(members=urls, write_quorum=2)
+    promoted = cluster.promote(first, members=urls, write_quorum=2)
     assert sorted(promoted.pop("sealed")) == sorted(urls)
     assert promoted == {
         "epoch": 2,

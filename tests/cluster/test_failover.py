@@ -10,10 +10,6 @@ from tests.cluster.disks import put_on_disks
 from tests.cluster.nodes import wait_until
 
 
-def promote(cluster, node):
-    return cluster.client.post(f"{node.url}/admin/promote", json={})
-
-
 def status(cluster, node):
     return dict(cluster.client.get(f"{node.url}/admin/status").json())
 
@@ -52,9 +48,7 @@ def test_cluster_continues_under_another_leader_and_the_old_one_follows(make_clu
     for number in range(20):
         assert cluster.put(f"k{number}", "before").status_code == 200
     old.kill()
-    done = promote(cluster, new)
-    assert done.status_code == 200, done.text
-    body = done.json()
+    body = cluster.promote(new)
     assert (body["epoch"], body["leader"], body["write_quorum"]) == (2, new.name, 2)
     assert set(body["sealed"]) == {node.url for node in cluster.followers}
     for number in range(20):
@@ -67,8 +61,7 @@ def test_cluster_continues_under_another_leader_and_the_old_one_follows(make_clu
     wait_follows(cluster, old, new, 2)
     wait_equal(cluster)
     assert cluster.client.get(f"{old.url}/kv/k0").json()["value"] == "after"
-    again = promote(cluster, new)
-    assert (again.status_code, again.json()["epoch"]) == (200, 2)  # it is already the leader
+    assert cluster.promote(new)["epoch"] == 2  # it is already the leader
 
 
 def test_frozen_leader_that_wakes_after_it_was_replaced(make_cluster, tmp_path):
@@ -90,8 +83,7 @@ def test_frozen_leader_that_wakes_after_it_was_replaced(make_cluster, tmp_path):
     with ThreadPoolExecutor(1) as pool:
         with old.paused():
             cluster.start(*[follower.name for follower in others])
-            done = promote(cluster, new)
-            assert (done.status_code, done.json()["epoch"]) == (200, 2), done.text
+            assert cluster.promote(new)["epoch"] == 2
             assert put(cluster, new, "b", "new").status_code == 200
             waiting = pool.submit(put, cluster, old, "c", "sent while it was frozen")
         read = cluster.client.get(f"{old.url}/kv/a?consistency=linearizable")
@@ -128,7 +120,7 @@ def test_promoted_follower_that_lost_its_memory_is_leader_again(make_cluster):
     cluster.wait_connected()
     old, new = cluster.leader, cluster.followers[1]
     assert cluster.put("a", "before").status_code == 200
-    assert promote(cluster, new).status_code == 200
+    cluster.promote(new)
     wait_follows(cluster, old, new, 2)
     assert put(cluster, new, "b", "before").status_code == 200
     new.kill()

@@ -16,17 +16,6 @@ def isolate(cluster, node, *, isolated=True):
     assert (answer.status_code, answer.json()) == (200, {"isolated": isolated})
 
 
-def promote(cluster, node):
-    """Promote a node, and retry while the others respond too late."""
-
-    def is_leading():
-        answer = cluster.client.post(f"{node.url}/admin/promote", json={})
-        assert answer.status_code in {200, 409}, answer.text
-        return answer.status_code == 200
-
-    wait_until(is_leading, f"{node.name} leads")
-
-
 def status(cluster, node):
     return dict(cluster.client.get(f"{node.url}/admin/status").json())
 
@@ -40,7 +29,7 @@ def test_isolated_leader_takes_writes_and_acknowledges_none(make_cluster):
     isolate(cluster, old)
     with ThreadPoolExecutor(CLIENTS) as pool:
         late = [pool.submit(cluster.put, f"late{number}", "1") for number in range(CLIENTS)]
-        promote(cluster, new)
+        cluster.promote(new)
         answers = [each.result() for each in late]
     assert {answer.status_code for answer in answers} == {504}
     old_status = status(cluster, old)

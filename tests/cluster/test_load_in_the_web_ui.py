@@ -45,7 +45,7 @@ def test_load_takes_a_new_rate_and_follows_the_leader(make_cluster, tmp_path):
         del rows[:]
         old.kill()
         wait_until(lambda: seen(lambda row: row.errors and not row.ok), "it notices")
-        assert cluster.client.post(f"{new.url}/admin/promote", json={}).status_code == 200
+        cluster.promote(new)
         wait_until(lambda: seen(lambda row: row.change == f"leader {new.url}"), "it follows")
         del rows[:]
         wait_until(lambda: seen(lambda row: row.ok >= 70), "it goes on")

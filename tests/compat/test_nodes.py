@@ -32,17 +32,11 @@ from tests.features import needs_disk
 WRITERS = 2
 THINK_S = 0.01  # between two writes of one client: nodes that start need the processor, too
 LOG_ENTRIES = 20
-# If a busy node answers late, a promotion is refused with "Try again".
-PROMOTION_ATTEMPTS = 3
 
 
 def promote(cluster, node, **body):
     """Has a node lead, and returns the cluster that it leads, once all others count."""
-    for _ in range(PROMOTION_ATTEMPTS):
-        answer = cluster.client.post(f"{node.url}/admin/promote", json=body)
-        if answer.is_success or answer.json()["error"]["code"] != "outbid":
-            break
-    assert answer.status_code == 200, answer.text
+    cluster.promote(node, **body)
     led = led_by(cluster, node)
     led.wait_connected()
     return led

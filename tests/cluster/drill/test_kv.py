@@ -35,10 +35,6 @@ def failure_of(operation, *arguments, **keywords):
     return failure.value.symptom, failure.value.is_definite
 
 
-def promote(cluster, name):
-    cluster.client.post(f"{cluster.nodes[name].url}/admin/promote", json={}).raise_for_status()
-
-
 def drill_keys(cluster, url):
     return [key for key in cluster.client.get(f"{url}/dump").json() if "drill" in key]
 
@@ -129,7 +125,7 @@ def test_manual_removal_works_from_a_followers_url_and_after_a_failover(
     cluster.wait_connected()
     probe = KvProbe(cluster.followers[0].url, "", TABLE)
     leader_of(probe)
-    promote(cluster, "follower2")
+    cluster.promote(cluster.nodes["follower2"])
     assert drill_keys(cluster, cluster.followers[1].url)
     subprocess.run(["sh", "-c", probe.by_hand], check=True)
     assert not drill_keys(cluster, cluster.followers[1].url)
@@ -142,8 +138,8 @@ def test_probe_leaves_an_isolated_leader_that_still_accepts_writes(make_cluster)
     assert leader_of(probe) == "leader of epoch 1"
     cluster.admin("isolation", isolated=True).raise_for_status()
     assert leader_of(probe) == "leader of epoch 1"
-    body = {"force": True, "members": [node.url for node in cluster.followers]}
-    cluster.client.post(f"{cluster.followers[0].url}/admin/promote", json=body).raise_for_status()
+    members = [node.url for node in cluster.followers]
+    cluster.promote(cluster.followers[0], force=True, members=members)
     assert leader_of(probe) == "leader of epoch 2"
 
 
@@ -167,7 +163,7 @@ def test_load_balancer_is_never_bypassed(make_cluster, require_program):
     with running_haproxy(ports) as proxy:
         probe = KvProbe(f"http://127.0.0.1:{proxy.port}", "", TABLE)
         assert leader_of(probe) == "leader of epoch 1"
-        promote(cluster, "follower1")
+        cluster.promote(cluster.nodes["follower1"])
         health = f"{cluster.leader.url}/health"
         wait_for(lambda: cluster.client.get(health).json()["role"] == "follower", "the step-down")
         assert failure_of(leader_of, probe) == (Symptom.READ_ONLY, True)
