@@ -13,7 +13,7 @@ import pytest
 
 from orchestration.engines.base import faults, node_actions
 from orchestration.engines.base.local import NOWHERE, TooFewError
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.polling import wait_until, with_retries
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import Node
 from orchestration.engines.kv import KV
@@ -170,10 +170,12 @@ def test_leader_that_changes_by_itself_is_found(tmp_path):
     try:
         cluster.start()
         wait_whole(cluster)
+        url = cluster.nodes[1].url
         with NodeClient.from_environment() as control:
-            control.promote(cluster.nodes[1].url, write_quorum=None, force=False)
+            # Nodes on a busy machine can miss the deadlines of a promotion.
+            with_retries(lambda: control.promote(url, write_quorum=None, force=False))
         wait_whole(cluster)
-        assert cluster.leader_url == cluster.nodes[1].url
+        assert cluster.leader_url == url
     finally:
         cluster.stop()
 
