@@ -78,18 +78,16 @@ def test_thawed_primary_that_keeps_accepting_writes_is_a_split_brain(start_chain
         servers.thaw(0)
         drill.wait_for_output("Split brain")
         wait_for_writes_on(drill, servers.port(0))
+        # A write can be replicated before the freeze and acknowledged after the thaw, so only the
+        # rows tell what was lost.
+        on_new = servers.rows(1, drill.table)
         # The old primary acknowledges writes until the end, so only the final check can be exact.
         assert drill.finish() == 1
         on_old = {write["key"] for write in writes_on(drill, servers.port(0))}
         (outage,) = failovers(drill)
-        after_switch = {
-            write["key"]
-            for write in writes_on(drill, servers.port(0))
-            if write["end_ns"] / 1e9 > outage["end_s"]
-        }
-        assert len(after_switch) >= 10
-        assert after_switch <= reported_lost(drill) <= on_old <= servers.rows(0, drill.table)
-        assert outage["lost"] == len(reported_lost(drill))
+        assert on_old <= servers.rows(0, drill.table)
+        assert reported_lost(drill) == on_old - on_new
+        assert outage["lost"] == len(reported_lost(drill)) >= 10
         assert outage["split_brain_s"] > 0
 
 
