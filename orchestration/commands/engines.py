@@ -17,7 +17,7 @@ import msgspec
 from orchestration.analysis.links import same_links
 from orchestration.commands.conditions import can_reorder, implied_by_k, of_sweep
 from orchestration.commands.sweep.command import sweep_all
-from orchestration.commands.sweep.results import reported_configurations
+from orchestration.commands.sweep.costs import reported_configurations
 from orchestration.config.limits import format_duration, format_quorums, parse_quorums
 from orchestration.config.links import followers_of
 from orchestration.config.scenario import expected_duration_s

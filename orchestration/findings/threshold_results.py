@@ -17,7 +17,6 @@ from orchestration.config.thresholds import (
     parse_thresholds,
     quoted,
 )
-from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.findings.latencies import latency_figure, origin_of, why_not_measured
 from orchestration.findings.validity import has_valid_counts, with_headline
@@ -28,7 +27,7 @@ from orchestration.text import decimals_for, fixed, latency_decimals, series, sp
 from orchestration.trials.delivery import has_kept_up
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import TrialRow
@@ -129,11 +128,6 @@ def result_of(outcomes: Sequence[ThresholdResult]) -> RunResult | None:
         return None
     worst = _worst({outcome.status for outcome in outcomes})
     return "failed" if worst == "breached" else worst
-
-
-def exit_code(outcomes: Iterable[ThresholdResult]) -> ExitCode:
-    """99 if a threshold is breached, else 2 if one is unknown or unclear, else 0."""
-    return OF_THRESHOLD[_worst({outcome.status for outcome in outcomes})]
 
 
 def _worst(statuses: set[ThresholdStatus]) -> ThresholdStatus:

@@ -60,8 +60,7 @@ from orchestration.commands.saturate.results import (
     rate_in_words,
     summarise,
 )
-from orchestration.commands.sweep.headline import main_configuration
-from orchestration.commands.sweep.results import reported_configurations
+from orchestration.commands.sweep.costs import main_configuration, reported_configurations
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of

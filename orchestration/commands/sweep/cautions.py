@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orchestration.analysis.stats import STATISTICS
-from orchestration.commands.sweep.headline import same_except_k
 from orchestration.commands.sweep.next_command import suggest
-from orchestration.commands.sweep.results import Summary, has_conclusive_cost
+from orchestration.commands.sweep.outcome import Outcome, Status
+from orchestration.commands.sweep.results import Summary, protection_in
 from orchestration.findings import causes, wording
 from orchestration.findings.configurations import Configuration, measured_ms
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
@@ -39,52 +39,31 @@ GUESSED: Final = (
 )
 # A read that takes more than this share of the longest catch-up time misses many stale copies.
 LATE_SHARE: Final = 0.25
-DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "noise between trials"}
+REASONS: Final = {
+    Status.NO_WAIT: "no wait for the quorum",
+    Status.UNCLEAR_WAIT: "noise between trials",
+    Status.NOISY: "noise between trials",
+    Status.BUSY_MACHINE: "busy machine",
+}
 
 
-def status(run: Run, summary: Summary) -> Judgement:
-    configurations = summary.configurations
-    if summary.verdict == "violated" or summary.status != "complete" or not configurations:
-        return sections.measured(summary.verdict, summary.status)
-    doubtful = [
-        configuration.key
-        for configuration in configurations
-        if _is_doubtful(summary, configuration) or configuration.kept_up == "doubtful"
-    ]
-    keys = [configuration.key for configuration in configurations]
-    if overloaded := [each.key for each in configurations if each.kept_up == "no"]:
-        return Judgement(
-            "Measurement", f"overload at {wording.listed(overloaded, among=keys)}", "bad"
-        )
-    if run.lacks_followers:
-        text = f"incomplete (a {wording.engine_of(run.manifest).follower_noun} was missing)"
-    elif summary.doubt:
-        text = f"inconclusive ({DOUBTS[summary.doubt]})"
-    elif doubtful:
+def badge(outcome: Outcome) -> Judgement:
+    manifest, status = outcome.sweep.run.manifest, outcome.status
+    keys = [configuration.key for configuration in outcome.sweep.configurations]
+    if status is Status.REPLICAS_DIFFER or manifest.status != "complete":
+        return sections.measured(outcome.verdict, manifest.status)
+    if status is Status.OVERLOAD:
+        where = wording.listed([each.key for each in outcome.at(status)], among=keys)
+        return Judgement("Measurement", f"overload at {where}", "bad")
+    if status is Status.FOLLOWER_MISSING and keys:
+        text = f"incomplete (a {wording.engine_of(manifest).follower_noun} was missing)"
+    elif status in REASONS:
+        text = f"inconclusive ({REASONS[status]})"
+    elif doubtful := [each.key for each in outcome.at(Status.BACKLOG, Status.MARKED)]:
         text = f"inconclusive at {wording.listed(doubtful, among=keys)}"
-    elif _has_hidden_costs(configurations):
-        text = "inconclusive (busy machine)"
     else:
-        return sections.measured(summary.verdict, summary.status)
+        return sections.measured(outcome.verdict, manifest.status)
     return Judgement("Measurement", text, "doubtful")
-
-
-def _is_doubtful(summary: Summary, configuration: Configuration) -> bool:
-    """Whether a mark leaves a question of the sweep open: its thresholds, or else the cost of k."""
-    mean = configuration.shown_ms.get("mean")
-    if mean and (mean.is_valid or (mean.is_bounded and summary.result in {"passed", "failed"})):
-        return False
-    baseline, *others = same_except_k(summary.configurations, configuration)
-    compared = others if others and configuration.key == baseline.key else [configuration]
-    return not all(map(has_conclusive_cost, compared))
-
-
-def _has_hidden_costs(configurations: Sequence[Configuration]) -> bool:
-    return any(
-        configuration.shown_cost_ms and configuration.shown_cost_ms.mark
-        for configuration in configurations
-        if configuration.is_quotable and same_except_k(configurations, configuration)[0].is_quotable
-    )
 
 
 def cautions(run: Run, summary: Summary, configurations: Sequence[Configuration]) -> list[Caution]:
@@ -102,13 +81,15 @@ def cautions(run: Run, summary: Summary, configurations: Sequence[Configuration]
 
 def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
     """Yield those parts of the guarantees that warn of data loss or of blocked writes."""
+    if (protection := protection_in(summary.outcome)) is None:
+        return
     has_others = run.manifest.left_out_names or any(
         row.quorum_setting and row.quorum_setting.others for row in run.rows
     )
-    durability = summary.guarantees[:1] if has_others or not summary.main_k else []
-    for text in durability + summary.guarantees[2:]:
-        label, _, cause = text.partition(" ")
-        yield Caution(cause, mark=label)
+    if has_others or not summary.main_k:
+        yield Caution(protection.durability, mark="Durability:")
+    for text in protection.zone_warnings:
+        yield Caution(text, mark="Warning:")
 
 
 def causes_of_marks(
@@ -134,9 +115,8 @@ def _marks(
         for check in outcome.checks
         if check.status == "unknown" and check.figure and check.figure.mark not in {"", TOO_LOW}
     }
-    doubtful = [
-        each for each in configurations if each.k in undecided or _is_doubtful(summary, each)
-    ]
+    doubtful = summary.outcome.at(Status.MARKED)
+    doubtful += [each for each in configurations if each.k in undecided]
     if warnings and doubtful:
         if causes.were_others_running(run.rows, run.manifest.machine):
             yield Caution("Other programs used much of the CPU time.")
@@ -148,7 +128,7 @@ def _marks(
         yield from dict.fromkeys(
             marks.UPPER_BOUND if each.mark == TOO_HIGH else each for each in warnings
         )
-    if _has_hidden_costs(configurations):
+    if summary.outcome.has(Status.BUSY_MACHINE):
         yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)
 
 

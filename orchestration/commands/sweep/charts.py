@@ -11,7 +11,8 @@ import numpy as np
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep import derived
-from orchestration.commands.sweep.headline import page_decimals, same_except_k
+from orchestration.commands.sweep.costs import same_except_k
+from orchestration.commands.sweep.headline import page_decimals
 from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.requests import decimals_of
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for

@@ -9,13 +9,13 @@ import msgspec
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
+from orchestration.commands.sweep.outcome import Problem
 from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
 from orchestration.engines.interface.replica_check import worst_check
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
 from orchestration.findings.configurations import measured_ms, response_times, valid_among
-from orchestration.findings.slo import has_failed
 from orchestration.report import sections
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
@@ -29,13 +29,13 @@ from orchestration.system.files import MADE_BY
 from orchestration.text import count, seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping
 
     from orchestration.commands.sweep.results import Summary
     from orchestration.engines.interface.replica_check import Parity, ReplicaParity
     from orchestration.findings.configurations import Configuration
     from orchestration.report.junit import Fault
-    from orchestration.runs.records import Run, TrialRow
+    from orchestration.runs.records import Run
 
 
 def files(run: Run, summary: Summary) -> dict[str, bytes]:
@@ -177,7 +177,7 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
             "cells",
             name,
             duration_s,
-            *_fault(configuration, rows),
+            *_as_fault(summary.outcome.problem_at(configuration), configuration, rows[0].engine),
             _describe_results(run, configuration, page_decimals(summary.configurations)),
         )
     yield from _unmeasured(run, summary)
@@ -192,17 +192,21 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
         yield Case("thresholds", outcome.text, 0.0, fault, outcome.status, *texts)
 
 
-def _fault(configuration: Configuration, rows: Sequence[TrialRow]) -> tuple[Fault | None, str, str]:
-    """Return a configuration's problem: a failure of the store, or a measurement error."""
-    if configuration.parity == "mismatch":
-        return "failure", "parity", Reason(Code.REPLICAS_DIFFER).describe(rows[0].engine)
-    if configuration.status != "ok":
-        failed = any(row.status == "invalid" and has_failed(row) for row in rows)
-        is_store = configuration.status == "saturated" or failed
-        return "failure" if is_store else "error", configuration.status, configuration.reason
-    if configuration.parity == "error":
-        return "error", "parity", Reason(Code.REPLICAS_UNCHECKED).describe(rows[0].engine)
-    return None, "", ""
+def _as_fault(
+    problem: Problem | None, configuration: Configuration, engine: str
+) -> tuple[Fault | None, str, str]:
+    """Return a failure of the store or a measurement error, with its type and its message."""
+    match problem:
+        case Problem.REPLICAS_DIFFER:
+            return "failure", "parity", Reason(Code.REPLICAS_DIFFER).describe(engine)
+        case Problem.STORE_FAILED:
+            return "failure", configuration.status, configuration.reason
+        case Problem.TRIAL_DISTORTED:
+            return "error", configuration.status, configuration.reason
+        case Problem.REPLICAS_UNCHECKED:
+            return "error", "parity", Reason(Code.REPLICAS_UNCHECKED).describe(engine)
+        case None:
+            return None, "", ""
 
 
 def _describe_results(run: Run, configuration: Configuration, decimals: int) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from orchestration.analysis.guarantees import guarantees, layout_of
 from orchestration.analysis.links import links_per_follower, same_links
@@ -15,12 +15,30 @@ from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from orchestration.analysis.guarantees import Guarantees
     from orchestration.engines.interface.engine import Engine
     from orchestration.runs.records import Run, TrialRow
 
 # The acknowledgment modes in which followers have a write on disk.
 ON_DISK: Final = frozenset({"fsync", "apply", "waitaof"})
+
+
+class Protection(NamedTuple):
+    """What a write quorum guarantees, as sentences that follow their label."""
+
+    durability: str
+    availability: str
+    zone_warnings: Sequence[str] = ()
+
+    @property
+    def paragraphs(self) -> list[str]:
+        return [f"Durability: {self.durability}", f"Availability: {self.availability}"]
+
+    @property
+    def sentences(self) -> list[str]:
+        return [*self.paragraphs, *(f"Warning: {text}" for text in self.zone_warnings)]
 
 
 def guarantees_in(trial: TrialRow, engine: Engine) -> Guarantees:
@@ -33,18 +51,15 @@ def guarantees_in(trial: TrialRow, engine: Engine) -> Guarantees:
     return guarantees(layout_of(links, needs_majority=engine.needs_majority), trial.k)
 
 
-def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
-    """Return a paragraph each on durability and availability, and warnings about zones."""
+def protection(run: Run, trial: TrialRow, ack: str) -> Protection:
     engine = engine_of(run.manifest)
     if isinstance(hidden := seen_quorum(run.manifest, trial.k), HiddenQuorum):
-        return [
-            (
-                f"Durability: unknown. {hidden.describe(engine.follower_noun)} "
-                f"{hidden.how_to_find_out} Where this run says k=0, that counts only visible "
-                f"{plural(engine.follower_noun)}."
-            ),
-            "Availability: unknown, for the same reason.",
-        ]
+        return Protection(
+            durability=f"unknown. {hidden.describe(engine.follower_noun)} "
+            f"{hidden.how_to_find_out} Where this run says k=0, that counts only visible "
+            f"{plural(engine.follower_noun)}.",
+            availability="unknown, for the same reason.",
+        )
     setting = trial.quorum_setting
     guaranteed = guarantees_in(trial, engine)
     durability = _durability(guaranteed, ack, engine, run.manifest.revealed.manager)
@@ -61,19 +76,19 @@ def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     # A run that varied k has listed all followers itself.
     is_owners = is_attached(run.manifest) and {row.k for row in run.rows} == {trial.k}
     if trial.k and is_owners and engine.takes_names and not setting:
-        availability = "Availability: unknown, because the run did not record whom writes wait for."
-    return [durability, availability, *_zone_warnings(guaranteed, trial.k, engine)]
+        availability = "unknown, because the run did not record whom writes wait for."
+    return Protection(durability, availability, _zone_warnings(guaranteed, trial.k, engine))
 
 
 def _durability(guaranteed: Guarantees, ack: str, engine: Engine, manager: str) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
     if not guaranteed.failures_without_loss:
-        return f"Durability: a failure of the {leader} can lose acknowledged writes."
+        return f"a failure of the {leader} can lose acknowledged writes."
     others = guaranteed.failures_without_loss - 1
     failed = f"the {leader} and {count(others, follower)}" if others else f"the {leader}"
     is_automatic = engine.keeps_acknowledged and engine.promotes == (OWN_RULE,)
     condition = "" if is_automatic else f", if the most up-to-date {follower} is promoted"
-    sentences = [f"Durability: acknowledged writes survive the failure of {failed}{condition}."]
+    sentences = [f"acknowledged writes survive the failure of {failed}{condition}."]
     if (leader_zone := guaranteed.leader_zone) and leader_zone.keeps_writes:
         sentences.append(
             f"They also survive the failure of zone {literal(leader_zone.zone)}, "
@@ -97,16 +112,14 @@ def _availability(guaranteed: Guarantees, trial: TrialRow, engine: Engine) -> st
     leader, follower = engine.leader_noun, engine.follower_noun
     setting, spare = trial.quorum_setting, guaranteed.failures_without_blocking
     if not trial.followers and not setting:
-        return f"Availability: writes stop while the {leader} is down."
+        return f"writes stop while the {leader} is down."
     if spare < 0:
-        return (
-            f"Availability: too few {plural(follower)} are connected, so {engine.manual.too_few}."
-        )
+        return f"too few {plural(follower)} are connected, so {engine.manual.too_few}."
     if not spare:
         needed = literal(series(setting.names, "or")) if setting else f"any {follower}"
-        return f"Availability: if {needed} is down, {engine.manual.too_few}."
+        return f"if {needed} is down, {engine.manual.too_few}."
     among = literal(series(setting.names)) if setting else count(trial.followers, follower)
-    text = f"Availability: writes continue with up to {spare} of {among}"
+    text = f"writes continue with up to {spare} of {among}"
     is_first = setting.is_by_priority if setting else engine.waits_for_first(trial.engine_settings)
     if trial.k and is_first:
         return f"{text} down. They pause until a failed synchronous {follower} is replaced."
@@ -117,18 +130,18 @@ def _zone_warnings(guaranteed: Guarantees, k: int, engine: Engine) -> list[str]:
     warnings = []
     if (leader_zone := guaranteed.leader_zone) and not leader_zone.keeps_writes:
         warnings.append(
-            f"Warning: with k={k}, a failure of the {engine.leader_noun}'s zone "
+            f"with k={k}, a failure of the {engine.leader_noun}'s zone "
             f"({literal(leader_zone.zone)}) can lose acknowledged writes."
         )
     blocking = [zone for zone in guaranteed.zones if not zone.accepts_writes]
     if others := [literal(zone.zone) for zone in blocking if not zone.has_leader]:
         warnings.append(
-            f"Warning: with k={k}, a failure of zone {series(others, 'or')} leaves too few nodes "
+            f"with k={k}, a failure of zone {series(others, 'or')} leaves too few nodes "
             f"for writes. In that case, {engine.manual.too_few}."
         )
     if leader_zone in blocking and leader_zone is not None:
         warnings.append(
-            f"Warning: after a failure of zone {literal(leader_zone.zone)}, too few nodes remain "
+            f"after a failure of zone {literal(leader_zone.zone)}, too few nodes remain "
             f"for writes with k={k}, even after a failover."
         )
     return warnings

@@ -6,12 +6,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep import derived, requests, results, stale_keys, tables
-from orchestration.commands.sweep.cautions import causes_of_marks, cautions, status
+from orchestration.commands.sweep.cautions import badge, causes_of_marks, cautions
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
 from orchestration.commands.sweep.files import files
-from orchestration.commands.sweep.headline import main_configuration, page_decimals
+from orchestration.commands.sweep.headline import page_decimals
 from orchestration.commands.sweep.parity import parity_line, parity_table
-from orchestration.commands.sweep.results import summarise
+from orchestration.commands.sweep.results import protection_in, summarise
 from orchestration.config.scenario import BURN_IN
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.findings import threshold_results, wording
@@ -41,12 +41,7 @@ MEASURES: Final = {"ms": "Latency", "/s": "Throughput", "%": "Error rate"}
 def document(run: Run, summary: Summary) -> Document:
     manifest = run.manifest
     noun = wording.request_noun(run.manifest)
-    configurations = (
-        requests.with_rare_names_pooled(run, summary.configurations)
-        if manifest.custom
-        else summary.configurations
-    )
-    main = main_configuration(configurations, manifest)
+    configurations, main = summary.outcome.sweep.configurations, summary.outcome.sweep.main
     chart = Chart(
         name="quorum_vs_latency",
         shows="Latency at each write quorum",
@@ -56,10 +51,10 @@ def document(run: Run, summary: Summary) -> Document:
     table = tables.latency_table(run, configurations)
     totals = stale_keys.counts_table(run, configurations)
     blocks: list[Block] = []
-    if summary.guarantees:
+    if protection := protection_in(summary.outcome):
         subject = "the cluster" if wording.hidden_quorum(manifest) else f"k={summary.main_k}"
         heading = f"What {subject} guarantees (this run tested no failures)"
-        blocks.append(Prose(heading=heading, paragraphs=summary.guarantees[:2]))
+        blocks.append(Prose(heading=heading, paragraphs=protection.paragraphs))
     if manifest.custom and any(
         len(configuration.operations) > 1 for configuration in configurations
     ):
@@ -76,7 +71,7 @@ def document(run: Run, summary: Summary) -> Document:
                 shows=f"Added latency of each {noun}",
                 draw=lambda: draw_requests(run, summary, configurations, main),
             )
-    judgements = [status(run, summary)]
+    judgements = [badge(summary.outcome)]
     if summary.result:
         judgements.insert(
             0,

@@ -5,57 +5,39 @@ docs/reference/run-files.md explains each field of the file.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import msgspec
-from msgspec.structs import replace
 
-from orchestration.commands.sweep.headline import (
-    headline,
-    is_cost_hidden,
-    leading_statistic,
-    main_configuration,
-    many_failures,
-    same_except_k,
-)
+from orchestration.commands.sweep import costs
+from orchestration.commands.sweep.headline import headline, many_failures
 from orchestration.commands.sweep.next_command import is_overloaded_application, suggest
-from orchestration.commands.sweep.protection import protection
-from orchestration.commands.sweep.requests import with_rare_names_pooled
-from orchestration.errors import OF_VERDICT, ExitCode
+from orchestration.commands.sweep.outcome import Cause, Outcome, Status, outcome_of
+from orchestration.commands.sweep.protection import Protection, protection
 from orchestration.findings import causes, wording
-from orchestration.findings.configurations import (
-    Configuration,
-    Operation,
-    RunVerdict,
-    configurations_of,
-    latency_effect,
-)
-from orchestration.findings.figure import UNRELIABLE
+from orchestration.findings.configurations import Configuration, RunVerdict
 from orchestration.findings.threshold_results import (
     RunResult,
     ThresholdResult,
-    evaluate_all,
     finding,
     in_words,
     result_of,
 )
-from orchestration.findings.threshold_results import exit_code as of_thresholds
-from orchestration.findings.waiting import Doubt, doubt_about_wait
+from orchestration.findings.waiting import Doubt
 from orchestration.findings.wording import listed
 from orchestration.report.suggestion import Suggestion
-from orchestration.runs.reasons import Code, Reason, merge_reasons
+from orchestration.runs.reasons import Code, merge_reasons
 from orchestration.text import count
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
+    from orchestration.errors import ExitCode
     from orchestration.runs.records import Run
 
 
 SCHEMA = 2
 
 
-class Summary(msgspec.Struct, frozen=True, kw_only=True):
+class Summary(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The results of a sweep; written as ``summary.json``.
 
     Attributes:
@@ -108,131 +90,73 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     configurations: list[Configuration] = msgspec.field(name="cells")
     thresholds: list[ThresholdResult]
 
+    @property
+    def outcome(self) -> Outcome:
+        """What these fields express. It is not stored, because the run's files determine it."""
+        return cast("Outcome", vars(self)["outcome"])
+
 
 def summarise(run: Run) -> Summary:
-    manifest, rows = run.manifest, run.rows
-    configurations = configurations_of(rows, manifest.ack)
-    outcomes = evaluate_all(
-        manifest.settings.thresholds, configurations, rows, manifest.settings.quorums
-    )
-    main = main_configuration(configurations, manifest)
-    is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
-    reported = _reported(run, configurations)
-    # The headline is about a row of the table, in which rare request names are pooled.
-    pooled = with_rare_names_pooled(run, configurations) if manifest.custom else configurations
-    pooled_main = main_configuration(pooled, manifest)
-    title, second = headline(run, [*map(_without_costs, pooled)] if is_hidden else pooled)
-    if doubt := doubt_about_wait(rows):
-        title = f"{wording.WAIT_DOUBTS[doubt].capitalize()}, so this run gives no guarantee"
-        second = wording.CHECK_WAIT.capitalize()
-    verdict = (
-        "violated" if run.has_mismatch else _verdict(configurations, has_thresholds=bool(outcomes))
-    )
-    if verdict == "valid" and run.lacks_followers:
-        verdict = "unknown"
-    if verdict == "violated":
-        title, second = "The replicas have different data, so this run gives no guarantee", title
-    failures = many_failures(run, configurations)
-    text = " ".join(f"{sentence}." for sentence in (title, second, failures) if sentence)
-    was_busy = main and not doubt and (is_hidden or _was_busy(run, configurations, main))
-    is_decided = result_of(outcomes) in {"passed", "failed"}
-    needs_advice = (was_busy and not is_decided) or is_overloaded_application(configurations)
-    advice, command = suggest(run, configurations) if needs_advice else Suggestion()
-    guarantees = []
-    # A run in which replicas differ has refuted what its write quorum should guarantee.
-    if main and not doubt and verdict != "violated":
-        last_trial = next(row for row in reversed(rows) if main.has(row))
-        guarantees = protection(run, last_trial, main.ack)
-    if not doubt:
-        doubt = _doubt_about_cost(pooled_main) if pooled_main else None
-    return Summary(
+    manifest = run.manifest
+    outcome = outcome_of(run)
+    sweep = outcome.sweep
+    title, *others = headline(outcome)
+    sentences = (title, *others, many_failures(run, sweep.measured))
+    text = " ".join(f"{sentence}." for sentence in sentences if sentence)
+    advice, command = _next_step(outcome)
+    guaranteed = protection_in(outcome)
+    guarantees = guaranteed.sentences if guaranteed else []
+    summary = Summary(
         run=manifest.run,
         engine=manifest.engine,
         followers=manifest.followers,
         seed=manifest.seed,
         ack=manifest.ack,
-        verdict=verdict,
-        doubt=doubt,
-        result=result_of(outcomes),
+        verdict=outcome.verdict,
+        doubt=outcome.doubt_about_wait or ("noisy" if outcome.has(Status.NOISY) else None),
+        result=result_of(sweep.thresholds),
         status=manifest.status,
         planned_trials=manifest.planned_trials,
-        trials_done=len(rows),
+        trials_done=len(run.rows),
         missing=wording.missing(run, ""),
         title=title,
         sentence=" ".join(filter(None, [text, *guarantees, advice, command])),
         headline=text,
-        main_k=main.k if main else None,
+        main_k=sweep.main.k if sweep.main else None,
         guarantees=guarantees,
         advice=advice,
         next_command=command,
-        configurations=reported,
-        thresholds=outcomes,
+        configurations=costs.as_reported(run, sweep.measured),
+        thresholds=sweep.thresholds,
     )
+    vars(summary)["outcome"] = outcome
+    return summary
 
 
-def reported_configurations(run: Run) -> list[Configuration]:
-    """Return the configurations as the sweep's own report has them, for other commands."""
-    return _reported(run, configurations_of(run.rows, run.manifest.ack))
+def protection_in(outcome: Outcome) -> Protection | None:
+    """Return what the main k guarantees, unless the run has cast doubt on that."""
+    run, main = outcome.sweep.run, outcome.sweep.main
+    if main is None or outcome.has(Status.REPLICAS_DIFFER, Status.NO_WAIT, Status.UNCLEAR_WAIT):
+        return None
+    last_trial = next(row for row in reversed(run.rows) if main.has(row))
+    return protection(run, last_trial, main.ack)
 
 
-def _reported(run: Run, configurations: list[Configuration]) -> list[Configuration]:
-    main = main_configuration(configurations, run.manifest)
-    if main and is_cost_hidden(run.rows, configurations, main):
-        return [*map(_without_costs, configurations)]
-    return configurations
-
-
-def _without_costs(configuration: Configuration) -> Configuration:
-    busy = [Reason(Code.BUSY_DIFFERENCE)]
-    added = {
-        statistic: replace(figure, within=None)
-        if figure.mark
-        else replace(figure, ci95=None, mark=UNRELIABLE, reasons=busy)
-        for statistic, figure in configuration.added_ms.items()
-    }
-    return replace(
-        configuration,
-        cost_ms=None,
-        disk_cost_ms=None,
-        added_ms=added,
-        disk_added_ms={},
-        shown_cost_ms=added.get("mean"),
-    )
-
-
-def _was_busy(run: Run, configurations: Sequence[Configuration], main: Configuration) -> bool:
-    """Whether the main result is distorted, and idle cores would correct that."""
-    if has_conclusive_cost(main):
-        return False
-    shown = main.shown_cost_ms or main.shown_ms.get("mean")
-    baseline = same_except_k(configurations, main)[0]
-    trials = [row for row in run.rows if main.has(row) or baseline.has(row)]
-    invalid = [row for row in trials if row.status == "invalid"]
-    return bool(shown and shown.mark) and all(map(causes.has_timed_out, invalid))
-
-
-def has_conclusive_cost(result: Configuration | Operation) -> bool:
-    added = result.added_ms.get(leading_statistic(result))
-    return added is not None and added.is_conclusive
-
-
-def _doubt_about_cost(main: Configuration) -> Doubt | None:
-    results: list[Configuration | Operation] = [main, *main.operations.values()]
-    has_answer = (main.throughput and main.throughput.is_significant) or any(
-        latency_effect(result, leading_statistic(result)) == "higher" for result in results
-    )
-    return "noisy" if latency_effect(main, "mean") == "noisy" and not has_answer else None
-
-
-def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:
-    if any(configuration.throughput for configuration in configurations):
-        return "valid"
-    if has_thresholds:  # they ask about single values of k, which need no baseline
-        means = (configuration.shown_ms.get("mean") for configuration in configurations)
-        return "valid" if any(mean and mean.is_bounded for mean in means) else "unknown"
-    baselines = (same_except_k(configurations, each)[0] for each in configurations)
-    has_baseline = any(baseline.is_quotable for baseline in baselines)
-    return "valid" if has_baseline or any(map(has_conclusive_cost, configurations)) else "unknown"
+def _next_step(outcome: Outcome) -> Suggestion:
+    """Suggest another run if the load or the machine kept this one from showing its main result."""
+    sweep, main = outcome.sweep, outcome.sweep.main
+    if is_overloaded_application(sweep.configurations):
+        return suggest(sweep.run, sweep.configurations)
+    if main is None or sweep.are_thresholds_decided or outcome.doubt_about_wait:
+        return Suggestion()
+    figure = main.shown_cost_ms or main.shown_ms.get("mean")
+    if figure is None or figure.is_valid or costs.shows_cost(main):
+        return Suggestion()
+    baseline = sweep.baseline_of(main)
+    trials = [row for row in sweep.run.rows if main.has(row) or baseline.has(row)]
+    if any(row.status == "invalid" and not causes.has_timed_out(row) for row in trials):
+        return Suggestion()  # idle cores would not correct that
+    return suggest(sweep.run, sweep.configurations)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -240,46 +164,46 @@ def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -
 
 
 def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
-    """Return the exit code for the results.
-
-    A violation comes before a breached threshold, and that before unknown results. With
-    ``is_strict``, a configuration that is not ok counts as unknown, and so does a marked figure.
-    """
-    objectives = of_thresholds(summary.thresholds)
-    if summary.verdict != "violated" and objectives is ExitCode.BREACHED:
-        return ExitCode.BREACHED
-    if is_strict and not _is_clean(summary):
-        objectives = ExitCode.UNKNOWN
-    return OF_VERDICT[summary.verdict] or objectives
-
-
-def _is_clean(summary: Summary) -> bool:
-    tested = [check.figure for outcome in summary.thresholds for check in outcome.checks]
-    is_marked = any(figure and figure.mark for figure in tested)
-    return not is_marked and all(each.status == "ok" for each in summary.configurations)
+    return summary.outcome.cause(is_strict=is_strict).exit_code
 
 
 def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, str]:
-    code = exit_code(summary, is_strict=is_strict)
-    return code, describe_exit_reason(summary) if code is not ExitCode.OK else ""
+    cause = summary.outcome.cause(is_strict=is_strict)
+    return cause.exit_code, _describe_cause(cause, summary)
 
 
-def describe_exit_reason(summary: Summary) -> str:
-    """Return the most serious reason why the exit code of a run is not 0."""
-    keys = [configuration.key for configuration in summary.configurations]
-    if differing := [
-        configuration.key
-        for configuration in summary.configurations
-        if configuration.parity == "mismatch"
-    ]:
-        return f"The replica check found different data at {listed(differing, among=keys)}."
-    if summary.verdict == "violated":
+def _describe_cause(cause: Cause, summary: Summary) -> str:
+    match cause:
+        case Cause.REPLICAS_DIFFER:
+            return _describe_mismatch(summary)
+        case Cause.THRESHOLD_BREACHED | Cause.THRESHOLD_UNDECIDED:
+            return _describe_thresholds(summary)
+        case Cause.INCONCLUSIVE | Cause.STRICT:
+            return _describe_gaps(summary) or summary.headline
+        case Cause.SUCCESS:
+            return ""
+
+
+def _describe_mismatch(summary: Summary) -> str:
+    differing = [each.key for each in summary.outcome.at(Status.REPLICAS_DIFFER)]
+    if not differing:
         return "The replica check found different data after a discarded trial."
-    for status in ("breached", "unknown", "unclear"):
-        if outcomes := [outcome for outcome in summary.thresholds if outcome.status == status]:
-            joint = ", measured " if status == "breached" else ": "
-            texts = "; ".join(f"{outcome.text}{joint}{finding(outcome)}" for outcome in outcomes)
-            return f"{count(len(outcomes), 'threshold')} {in_words(status)}: {texts}."
+    keys = [configuration.key for configuration in summary.configurations]
+    return f"The replica check found different data at {listed(differing, among=keys)}."
+
+
+def _describe_thresholds(summary: Summary) -> str:
+    """Name the thresholds that have the worst result."""
+    status = "breached" if summary.result == "failed" else summary.result
+    worst = [threshold for threshold in summary.thresholds if threshold.status == status]
+    joint = ", measured " if status == "breached" else ": "
+    texts = "; ".join(f"{threshold.text}{joint}{finding(threshold)}" for threshold in worst)
+    return f"{count(len(worst), 'threshold')} {in_words(worst[0].status)}: {texts}."
+
+
+def _describe_gaps(summary: Summary) -> str:
+    """Return sentences on the latencies, replica checks and trials that are missing."""
+    keys = [configuration.key for configuration in summary.configurations]
     reasons = merge_reasons(
         (note.reason, configuration.key)
         for configuration in summary.configurations
@@ -295,4 +219,4 @@ def describe_exit_reason(summary: Summary) -> str:
         sentences.append(f"The replica check did not pass at {listed(unchecked, among=keys)}.")
     if summary.status == "complete" and summary.missing:
         sentences.append(summary.missing)
-    return " ".join(sentences) or summary.headline
+    return " ".join(sentences)

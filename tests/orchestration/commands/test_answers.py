@@ -13,7 +13,7 @@ import pytest
 from orchestration.cli.main import run
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.summary import Conditions
-from orchestration.commands.sweep.results import reported_configurations
+from orchestration.commands.sweep.costs import reported_configurations
 from orchestration.findings.threshold_results import evaluate
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.joined import advise

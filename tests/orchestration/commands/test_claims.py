@@ -97,7 +97,7 @@ def test_sweep_headline(cases):
         trial = TrialRow(scenario="", block=0, links=case.links, followers=followers, k=k)
         spec = ClusterSpec(engine=case.engine.name, followers=followers)
         run = Run(Manifest(run="", engine=spec.engine, clusters=(spec,)), [trial])
-        durability, availability, *warnings = protection(run, trial, "fsync")
+        durability, availability, *warnings = protection(run, trial, "fsync").sentences
         survived = 1 + number_in(r"failure of the \w+ and (\d)", durability)
         assert survived == enumeration.failures_without_loss(layout, k)
         assert ("survive the failure of zone" in durability) == keeps_leader_zone(layout, k)

@@ -340,20 +340,17 @@ def test_unmeasured_configuration_is_unknown():
 
 
 @pytest.mark.parametrize(
-    ("texts", "code"),
+    ("texts", "result"),
     [
-        ([], 0),
-        (["p99 < 50ms"], 0),
-        (["p99 < 50ms", "p99 < 50ms at k=4"], 2),
-        (["p99 < 50ms at k=4", "p99 < 5ms", "p99 < 50ms"], 99),
+        ([], None),
+        (["p99 < 50ms"], "passed"),
+        (["p99 < 50ms", "p99 < 50ms at k=4"], "unknown"),
+        (["p99 < 50ms at k=4", "p99 < 5ms", "p99 < 50ms"], "failed"),
     ],
 )
-def test_the_worst_threshold_decides_the_exit_code(texts, code):
-    """99 breached, 2 unknown or unclear, 0 none of these."""
-    assert (
-        threshold_results.exit_code(threshold_results.evaluate_all(texts, cells(row(1)), [row(1)]))
-        == code
-    )
+def test_the_worst_threshold_decides_the_result(texts, result):
+    evaluated = threshold_results.evaluate_all(texts, cells(row(1)), [row(1)])
+    assert threshold_results.result_of(evaluated) == result
 
 
 @pytest.mark.parametrize(("succeeded", "failed"), [(1_000, 0), (500, 500), (0, 1_000)])

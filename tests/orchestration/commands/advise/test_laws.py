@@ -26,7 +26,7 @@ from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.drill.verdict import judge
-from orchestration.commands.sweep.results import reported_configurations
+from orchestration.commands.sweep.costs import reported_configurations
 from orchestration.findings.waiting import doubt_about_wait
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports

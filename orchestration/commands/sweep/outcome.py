@@ -1,0 +1,294 @@
+"""Decides the outcome of a sweep. Pure, and without wording."""
+
+from collections.abc import Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from orchestration.commands.sweep import costs
+from orchestration.commands.sweep.requests import with_rare_names_pooled
+from orchestration.errors import ExitCode
+from orchestration.findings.configurations import (
+    Configuration,
+    Operation,
+    RunVerdict,
+    configurations_of,
+    latency_effect,
+)
+from orchestration.findings.slo import has_failed
+from orchestration.findings.threshold_results import ThresholdResult, evaluate_all, result_of
+from orchestration.findings.waiting import Doubt, doubt_about_wait
+from orchestration.runs.records import Run
+
+
+class Status(Enum):
+    REPLICAS_DIFFER = auto()
+    OVERLOAD = auto()
+    FOLLOWER_MISSING = auto()
+    NO_WAIT = auto()
+    UNCLEAR_WAIT = auto()
+    NOISY = auto()
+    BACKLOG = auto()
+    MARKED = auto()
+    FULL_MACHINE = auto()
+    BUSY_MACHINE = auto()
+    NO_RESULT = auto()
+    TOO_FEW_REQUESTS = auto()
+    VALID = auto()
+
+
+class Cause(Enum):
+    """Why a sweep exits with its code."""
+
+    REPLICAS_DIFFER = auto()
+    THRESHOLD_BREACHED = auto()
+    THRESHOLD_UNDECIDED = auto()
+    INCONCLUSIVE = auto()
+    STRICT = auto()
+    SUCCESS = auto()
+
+    @property
+    def exit_code(self) -> ExitCode:
+        codes = {
+            Cause.REPLICAS_DIFFER: ExitCode.VIOLATED,
+            Cause.THRESHOLD_BREACHED: ExitCode.BREACHED,
+            Cause.SUCCESS: ExitCode.OK,
+        }
+        return codes.get(self, ExitCode.UNKNOWN)
+
+
+class Problem(Enum):
+    """Why the test case of one k does not pass."""
+
+    REPLICAS_DIFFER = auto()
+    STORE_FAILED = auto()
+    TRIAL_DISTORTED = auto()
+    REPLICAS_UNCHECKED = auto()
+
+
+class Finding(NamedTuple):
+    """A rule that applies, and the configurations at which it does, if it is about some."""
+
+    status: Status
+    at: Sequence[Configuration] = ()
+
+
+class Sweep(NamedTuple):
+    """What the rules read.
+
+    Attributes:
+        measured: one configuration per k and acknowledgment level.
+        configurations: the same as the report shows them. Rare request names are pooled, and costs
+            that the machine has hidden are marked.
+        main: the one that the headline is about, or None if the run stopped before it.
+    """
+
+    run: Run
+    measured: Sequence[Configuration]
+    configurations: Sequence[Configuration]
+    main: Configuration | None
+    thresholds: list[ThresholdResult]
+
+    @property
+    def are_thresholds_decided(self) -> bool:
+        return result_of(self.thresholds) in {"passed", "failed"}
+
+    def baseline_of(self, configuration: Configuration) -> Configuration:
+        return costs.same_except_k(self.configurations, configuration)[0]
+
+
+class Outcome(NamedTuple):
+    """The findings of all rules that apply, in their order."""
+
+    sweep: Sweep
+    findings: Sequence[Finding]
+
+    @property
+    def status(self) -> Status:
+        return self.findings[0].status if self.findings else Status.VALID
+
+    def has(self, *statuses: Status) -> bool:
+        return any(finding.status in statuses for finding in self.findings)
+
+    def at(self, *statuses: Status) -> list[Configuration]:
+        return [each for found in self.findings if found.status in statuses for each in found.at]
+
+    @property
+    def verdict(self) -> RunVerdict:
+        if self.has(Status.REPLICAS_DIFFER):
+            return "violated"
+        if self.has(Status.FOLLOWER_MISSING, Status.NO_RESULT):
+            return "unknown"
+        return "valid"
+
+    @property
+    def doubt_about_wait(self) -> Doubt | None:
+        if self.has(Status.NO_WAIT):
+            return "no-wait"
+        return "noisy" if self.has(Status.UNCLEAR_WAIT) else None
+
+    def cause(self, *, is_strict: bool = False) -> Cause:
+        thresholds = result_of(self.sweep.thresholds)
+        if self.verdict == "violated":
+            return Cause.REPLICAS_DIFFER
+        if thresholds == "failed":
+            return Cause.THRESHOLD_BREACHED
+        if thresholds in {"unknown", "unclear"}:
+            return Cause.THRESHOLD_UNDECIDED
+        if self.verdict == "unknown":
+            return Cause.INCONCLUSIVE
+        if is_strict and _has_distortion(self.sweep):
+            return Cause.STRICT
+        return Cause.SUCCESS
+
+    def problem_at(self, configuration: Configuration) -> Problem | None:
+        trials = [row for row in self.sweep.run.rows if configuration.has(row)]
+        if configuration.parity == "mismatch":
+            return Problem.REPLICAS_DIFFER
+        if configuration.status == "saturated":
+            return Problem.STORE_FAILED
+        if any(row.status == "invalid" and has_failed(row) for row in trials):
+            return Problem.STORE_FAILED
+        if configuration.status != "ok":
+            return Problem.TRIAL_DISTORTED
+        if configuration.parity == "error":
+            return Problem.REPLICAS_UNCHECKED
+        return None
+
+
+def outcome_of(run: Run) -> Outcome:
+    rules = (
+        _find_differing_replicas,
+        _find_overload,
+        _find_missing_follower,
+        _find_no_wait,
+        _find_noise,
+        _find_backlog,
+        _find_marks,
+        _find_full_machine,
+        _find_busy_machine,
+        _find_no_result,
+        _find_too_few_requests,
+    )
+    sweep = _sweep_of(run)
+    return Outcome(sweep, [finding for rule in rules if (finding := rule(sweep))])
+
+
+def _sweep_of(run: Run) -> Sweep:
+    settings = run.manifest.settings
+    measured = configurations_of(run.rows, run.manifest.ack)
+    pooled = with_rare_names_pooled(run, measured) if run.manifest.custom else measured
+    configurations = costs.as_reported(run, pooled)
+    return Sweep(
+        run=run,
+        measured=measured,
+        configurations=configurations,
+        main=costs.main_configuration(configurations, run.manifest),
+        thresholds=evaluate_all(settings.thresholds, measured, run.rows, settings.quorums),
+    )
+
+
+def _find_differing_replicas(sweep: Sweep) -> Finding | None:
+    """A discarded trial counts too."""
+    if not sweep.run.has_mismatch:
+        return None
+    differing = [each for each in sweep.configurations if each.parity == "mismatch"]
+    return Finding(Status.REPLICAS_DIFFER, differing)
+
+
+def _find_missing_follower(sweep: Sweep) -> Finding | None:
+    """A follower was behind or unreachable after a trial, or a k was skipped for that reason."""
+    return Finding(Status.FOLLOWER_MISSING) if sweep.run.lacks_followers else None
+
+
+def _find_no_result(sweep: Sweep) -> Finding | None:
+    measured = sweep.measured
+    if any(each.throughput for each in measured):
+        return None
+    if sweep.thresholds:  # they ask about single values of k, which need no baseline
+        means = (each.shown_ms.get("mean") for each in measured)
+        has_result = any(mean and mean.is_bounded for mean in means)
+    else:
+        has_baseline = any(sweep.baseline_of(each).is_quotable for each in measured)
+        has_result = has_baseline or any(map(costs.shows_cost, measured))
+    return None if has_result else Finding(Status.NO_RESULT)
+
+
+def _find_no_wait(sweep: Sweep) -> Finding | None:
+    """The user's own workload did not wait for the quorum, or noise hides whether it did."""
+    doubt = doubt_about_wait(sweep.run.rows)
+    if doubt == "no-wait":
+        return Finding(Status.NO_WAIT)
+    if doubt == "noisy":
+        return Finding(Status.UNCLEAR_WAIT)
+    return None
+
+
+def _find_overload(sweep: Sweep) -> Finding | None:
+    overloaded = [each for each in sweep.configurations if each.kept_up == "no"]
+    return Finding(Status.OVERLOAD, overloaded) if overloaded else None
+
+
+def _find_backlog(sweep: Sweep) -> Finding | None:
+    behind = [each for each in sweep.configurations if each.kept_up == "doubtful"]
+    return Finding(Status.BACKLOG, behind) if behind else None
+
+
+def _find_full_machine(sweep: Sweep) -> Finding | None:
+    starved = [each for each in sweep.configurations if each.kept_up == "machine"]
+    return Finding(Status.FULL_MACHINE, starved) if starved else None
+
+
+def _find_too_few_requests(sweep: Sweep) -> Finding | None:
+    main = sweep.main
+    if main is None or (main.headline_ok and main.is_handful):
+        return Finding(Status.TOO_FEW_REQUESTS)
+    return None
+
+
+def _find_noise(sweep: Sweep) -> Finding | None:
+    """The mean that the main k adds is valid, but its interval is wide and includes zero."""
+    main = sweep.main
+    if main is None or latency_effect(main, "mean") != "noisy":
+        return None
+    if main.throughput and main.throughput.is_significant:
+        return None
+    results: list[Configuration | Operation] = [main, *main.operations.values()]
+    if any(latency_effect(each, costs.leading_statistic(each)) == "higher" for each in results):
+        return None
+    return Finding(Status.NOISY)
+
+
+def _find_marks(sweep: Sweep) -> Finding | None:
+    marked = [each for each in sweep.configurations if _is_left_open(sweep, each)]
+    return Finding(Status.MARKED, marked) if marked else None
+
+
+def _is_left_open(sweep: Sweep, configuration: Configuration) -> bool:
+    """Whether a mark leaves a question of the sweep open: its thresholds, or else the cost of k."""
+    mean = configuration.shown_ms.get("mean")
+    if mean and mean.is_valid:
+        return False
+    if mean and mean.is_bounded and sweep.are_thresholds_decided:
+        return False
+    baseline, *others = costs.same_except_k(sweep.configurations, configuration)
+    compared = others if others and configuration is baseline else [configuration]
+    return not all(map(costs.shows_cost, compared))
+
+
+def _find_busy_machine(sweep: Sweep) -> Finding | None:
+    """Two latencies are valid, but the machine and not the quorum made their difference."""
+    hidden = [
+        each
+        for each in sweep.configurations
+        if each.is_quotable and sweep.baseline_of(each).is_quotable
+        if each.shown_cost_ms and each.shown_cost_ms.mark
+    ]
+    return Finding(Status.BUSY_MACHINE, hidden) if hidden else None
+
+
+def _has_distortion(sweep: Sweep) -> bool:
+    """Whether a trial's status is not ``ok``, or a threshold tested a marked figure."""
+    if any(each.status != "ok" for each in sweep.configurations):
+        return True
+    checks = [check for threshold in sweep.thresholds for check in threshold.checks]
+    return any(check.figure and check.figure.mark for check in checks)
