@@ -9,6 +9,7 @@ import msgspec
 
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.next_command import suggest
+from orchestration.commands.saturate.outcome import Status
 from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
 from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
+DOUBTS = {Status.INCONCLUSIVE: "inconclusive", Status.LOWER_BOUND: "lower bound"}
 LIMITS = {
     "machine": "this machine's CPUs were busy",
     "generator": "the load generator fell behind",
@@ -65,7 +67,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
     return Document(
         name=summary.run,
         sentence=summary.headline,
-        judgements=[_judgement(summary)],
+        judgements=[_badge(summary)],
         chart=Chart(
             name="throughput_vs_latency",
             shows="Latency against the offered rate, with the maximum rate of each k",
@@ -93,14 +95,11 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
     )
 
 
-def _judgement(summary: SaturationSummary) -> Judgement:
-    judgement = sections.measured(summary.verdict, summary.status)
-    inconclusive = [result.k for result in summary.results if result.reason or result.breach]
-    bounds = [result.k for result in summary.results if result.limited_by]
-    for text, ks in (("inconclusive", inconclusive), ("lower bound", bounds)):
-        if judgement.tone == "good" and ks:
-            return judgement._replace(text=f"{text} at k={format_quorums(ks)}", tone="doubtful")
-    return judgement
+def _badge(summary: SaturationSummary) -> Judgement:
+    status, quorums = summary.outcome
+    if summary.status != "complete" or status not in DOUBTS:
+        return sections.measured(summary.verdict, summary.status)
+    return Judgement("Measurement", f"{DOUBTS[status]} at k={format_quorums(quorums)}", "doubtful")
 
 
 def at_final_rates(search: SearchRun, summary: SaturationSummary) -> Iterator[Caution]:

@@ -6,7 +6,7 @@ docs/reference/run-files.md explains the fields.
 from __future__ import annotations
 
 from statistics import median
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -15,6 +15,7 @@ from orchestration.analysis import search
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import STATISTICS, Effect, effect_of
+from orchestration.commands.saturate.outcome import Outcome, outcome_of
 from orchestration.config.thresholds import nouns_of
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -169,7 +170,7 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
         return "machine" if is_busy or "machine-bound" in statuses else ""
 
 
-class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
+class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The results of a search; written as ``saturation.json``.
 
     Reports show the `headline`. The `sentence` has the form that released programs split at "; ".
@@ -213,6 +214,11 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     hidden: HiddenQuorum | msgspec.UnsetType = msgspec.UNSET
 
     @property
+    def outcome(self) -> Outcome:
+        """What these fields express. It is not stored, because the run's files determine it."""
+        return cast("Outcome", vars(self)["outcome"])
+
+    @property
     def counts_tasks(self) -> bool:
         return self.unit == "task"
 
@@ -236,6 +242,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
             for trace in search_run.traces
         ]
     )
+    outcome = outcome_of(run, results)
     unknown = series(f"k={result.k}" for result in results if result.found == "unknown")
     summary = SaturationSummary(
         run=manifest.run,
@@ -245,7 +252,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         ack=manifest.ack,
         workload=manifest.settings.workload,
         operation=run.rows[0].operation if run.rows else WRITE,
-        verdict=_verdict(run, results),
+        verdict=outcome.verdict,
         status=manifest.status,
         objective=goal.objective,
         quantity=goal.threshold.quantity,
@@ -259,7 +266,9 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         unit=wording.rate_noun(manifest) if manifest.custom else msgspec.UNSET,
         hidden=wording.hidden_quorum(manifest) or msgspec.UNSET,
     )
-    return replace(summary, sentence=_sentence(summary), headline=_headline(summary))
+    summary = replace(summary, sentence=_sentence(summary), headline=_headline(summary))
+    vars(summary)["outcome"] = outcome
+    return summary
 
 
 def _result(
@@ -383,15 +392,6 @@ def effect_on_rate(result: QuorumResult, base: QuorumResult) -> Effect:
         return "untested"
     step = round(100 * (base.next_rate / base.rate - 1))
     return effect_of([-step, step] if result.rate == base.rate else [result.rate - base.rate])
-
-
-def _verdict(run: Run, results: Sequence[QuorumResult]) -> RunVerdict:
-    if run.has_mismatch:
-        return "violated"
-    sustained = {result.k: result.rate or 0.0 for result in results}
-    if any(row.parity.absent and (row.rate or 0.0) <= sustained.get(row.k, 0) for row in run.rows):
-        return "unknown"
-    return "valid" if any(result.found != "unknown" for result in results) else "unknown"
 
 
 # --------------------------------------------------------------------------------------------------
