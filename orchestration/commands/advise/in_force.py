@@ -3,43 +3,12 @@
 from collections.abc import Iterator, Sequence
 
 from orchestration.commands.advise.selection import Subject
-from orchestration.commands.advise.stored import Origin, origin_of
+from orchestration.commands.advise.stored import origin_of
 from orchestration.commands.advise.summary import MISSED, Advice, Option
 from orchestration.commands.estimate.sentences import shortage
-from orchestration.engines.interface.revealed import Revealed
-from orchestration.engines.interface.runbook import Policy, runbook_of
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, series
-
-
-def quorum_in_force(history: Sequence[Origin], followers: int) -> int | None:
-    """Return the k that the owner has chosen, as the newest runs saw it.
-
-    A failover or a missing follower can lower k for a while. So the highest k counts that was read
-    since the last run that began with every follower.
-    """
-    quorums: list[int] = []
-    for origin in sorted(history, key=lambda origin: origin.timestamp, reverse=True):
-        read = (_quorum_in(reading, origin.engine, followers) for reading in origin.readings)
-        quorums += [k for k in read if k is not None]
-        connected = origin.readings[0].followers
-        if quorums and (connected is None or connected >= followers):
-            break
-    return max(quorums, default=None)
-
-
-def _quorum_in(reading: Revealed, engine_name: str, followers: int) -> int | None:
-    engine = recorded_engine(engine_name)
-    policy = Policy(
-        engine=engine,
-        k=1,
-        followers=followers,
-        ack=next(iter(engine.acks), ""),
-        readings=(reading,),
-    )
-    configured = runbook_of(policy).configured_k
-    return reading.quorum if configured is None else configured
 
 
 def least_quorum(options: Sequence[Option], advice: Advice) -> int:

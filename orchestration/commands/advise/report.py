@@ -10,6 +10,7 @@ from orchestration.commands.advise.chart import draw_frontier
 from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.decision import decide
 from orchestration.commands.advise.existing import ANY_DRILL
+from orchestration.commands.advise.headline import headline
 from orchestration.commands.advise.in_force import least_quorum
 from orchestration.commands.advise.next_command import option_to_drill
 from orchestration.commands.advise.policy import (
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
 
 
 def document(advice: Advice, footnote: str) -> Document:
-    status, headline, _ = decide(advice)
+    decision = decide(advice)
     memos = [memo.sections(option, advice) for option in advice.described_options]
     evidence, *further = tables(advice)
     runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
@@ -62,8 +63,8 @@ def document(advice: Advice, footnote: str) -> Document:
     return Document(
         name="advice",
         index_url="../index.html",
-        judgements=[Judgement("Result", status.badge, status.tone)],
-        sentence=headline,
+        judgements=[Judgement("Result", decision.status.badge, decision.status.tone)],
+        sentence=headline(advice, decision),
         results=[*memo.results(advice)],
         chart=Chart(
             name="frontier",

@@ -19,6 +19,7 @@ from orchestration.commands.advise import (
 from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.evidence import LOSS_EVENTS, Observation, evidence_of
 from orchestration.commands.advise.facts import coverage_of, has_only_stale_reads
+from orchestration.commands.advise.history import quorum_in_force
 from orchestration.commands.advise.joining import (
     FREE_BETWEEN_ENGINES,
     acks_of,
@@ -256,7 +257,7 @@ class _Advisor:
                 advice.warnings.append(
                     "The throughput was measured on a local cluster, not on yours."
                 )
-        today = in_force.quorum_in_force(subject.history, self._followers)
+        today = quorum_in_force(subject.history, self._followers)
         if today is not None and not subject.hidden:
             advice.in_force[engine] = today
         if subject.estimate and subject.estimate.follower_names:

@@ -194,7 +194,7 @@ class FakeFollower:
         self.base_epoch, self.cluster_id, self.contiguous, self.above = 0, "", 0, ()
         self.client.close(1000, "restarts empty")
 
-    def answer(self, message: object) -> object:  # noqa: PLR0911  one for each message
+    def answer(self, message: object) -> object:
         """Returns its response to a message, or None."""
         match message:
             case Hello() if not self.is_silent:

@@ -107,7 +107,7 @@ class Connector:
                 f"encrypted. Use TLS, or set {CLEARTEXT_VARIABLE}=1 if you trust the network",
             )
 
-    def explain(self, error: Exception) -> str:  # noqa: PLR0911 - one for each cause
+    def explain(self, error: Exception) -> str:
         """Return why `connect` failed, and what to do if that is known."""
         server = self.server
         number = error_number(error)

@@ -44,7 +44,7 @@ from orchestration.findings.configurations import configurations_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
-from tests.orchestration.commands.advise.joined import advise
+from tests.orchestration.commands.advise.joined import advise, headline_of
 from tests.orchestration.commands.advise.local_runs import (
     KNOWN,
     advice,
@@ -127,7 +127,7 @@ def test_smallest_k_that_meets_the_requirements_is_chosen():
     assert advised.chosen == {"kv": 2}
     assert [option.answer for option in advised.options] == ["missed", "missed", "met", "missed"]
     assert advice("p99<0.001ms").chosen == {}
-    assert decide(advice("p99<0.001ms")).headline == "No k meets p99<0.001ms."
+    assert headline_of(advice("p99<0.001ms")) == "No k meets p99<0.001ms."
 
 
 def test_too_few_faults_leave_a_requirement_open_and_say_how_many_are_needed():
@@ -328,7 +328,7 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
     next_rate = advised.options[1].sustained.next_rate if advised.options[1].sustained else None
     assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
     none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
-    assert decide(none).headline == "No k meets p99<0.001ms and sustains 2,000 writes/s."
+    assert headline_of(none) == "No k meets p99<0.001ms and sustains 2,000 writes/s."
     assert document(none, "").judgements[0].tone == "bad"
 
 

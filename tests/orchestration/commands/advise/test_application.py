@@ -18,6 +18,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.errors import ExitCode
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.commands.advise.joined import headline_of
 from tests.orchestration.commands.advise.rehearsed import (
     BREACHED,
     CRASH,
@@ -214,11 +215,9 @@ def test_scenarios_limit_that_a_rehearsal_breached_fails_the_memo(sweep):
     subjects, _ = select({Path("a"): run, Path("b"): sweep}, is_named=False)
     scenario = SweepRequest(requirements=requirements.parse([BREACHED.text], "require"))
     advice = advice_on_runs(sweep, [run])
-    decision = decide(
-        replace(advice, conditions=_with_limits(advice.conditions, scenario, subjects))
-    )
-    assert decision.exit_code is ExitCode.BREACHED
-    assert decision.headline.endswith("The application did not meet `app_downtime<1s`.")
+    advice = replace(advice, conditions=_with_limits(advice.conditions, scenario, subjects))
+    assert decide(advice).exit_code is ExitCode.BREACHED
+    assert headline_of(advice).endswith("The application did not meet `app_downtime<1s`.")
 
 
 def test_no_says_what_was_carried(reports, answer):

@@ -30,6 +30,7 @@ from orchestration.commands.sweep.costs import reported_configurations
 from orchestration.findings.waiting import doubt_about_wait
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
+from tests.orchestration.commands.advise.joined import headline_of
 from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 
 pytestmark = pytest.mark.extended
@@ -202,7 +203,7 @@ def test_k_that_lost_data_is_never_green_nor_the_default(stories, require):
         decision = decide(advice)
         assert require not in {"", "lost=0"}
         assert decision.status.tone == "bad"
-        assert "can lose data" in decision.headline
+        assert "can lose data" in headline_of(advice)
 
 
 @given(own_drills)

@@ -13,6 +13,7 @@ from orchestration.commands.drill.summary import RequirementResult
 from orchestration.commands.rehearsal.summary import FaultResult
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.commands.advise.joined import headline_of
 from tests.orchestration.commands.advise.rehearsed import (
     BREACHED,
     CRASH,
@@ -84,7 +85,7 @@ def test_passed_rehearsal_of_another_application_changes_nothing(sweep):
 def test_rehearsal_that_did_not_pass_is_in_the_headline(sweep, result, news, workload):
     advice = advice_on(sweep, [result], workload=workload)
     sentence = f"A rehearsal at k=1 {news}."
-    assert sentence in decide(advice).headline
+    assert sentence in headline_of(advice)
     assert sentence in memo_text(document(advice, ""))
     assert any("rehearsal/0" in warning for warning in advice.warnings)
     (unpassed,) = advice.unpassed_rehearsals["postgres"]
@@ -92,7 +93,7 @@ def test_rehearsal_that_did_not_pass_is_in_the_headline(sweep, result, news, wor
 
 
 def test_headline_of_k_0_has_the_failure_too(sweep):
-    headline = decide(advice_on(sweep, [STUCK], require="mean<1s")).headline
+    headline = headline_of(advice_on(sweep, [STUCK], require="mean<1s"))
     assert "(k=0)" in headline
     assert "rehearsal at k=1 failed" in headline
 
@@ -103,7 +104,7 @@ def test_headline_of_k_0_has_the_failure_too(sweep):
 def test_only_a_pass_at_the_same_k_with_the_same_locustfile_ends_a_failure(sweep, changes, stays):
     newer = replace(rehearsal_of(0, [CRASH], sweep.manifest.custom), **changes)
     advice = advice_on_runs(sweep, [newer, rehearsal_of(1, [STUCK], sweep.manifest.custom)])
-    assert ("rehearsal at k=1 failed" in decide(advice).headline) is stays
+    assert ("rehearsal at k=1 failed" in headline_of(advice)) is stays
 
 
 def test_permitted_duplicates_and_a_loss_at_k_0_are_no_failure(sweep):

@@ -1,0 +1,127 @@
+"""Words the decision as the memo's headline; pure."""
+
+from msgspec.structs import replace
+
+from orchestration.commands.advise.decision import (
+    Cause,
+    Decision,
+    can_lose_data,
+    has_unfinished_outage,
+    is_every_quorum_hidden,
+)
+from orchestration.commands.advise.facts import facts_of
+from orchestration.commands.advise.in_force import given_up
+from orchestration.commands.advise.load import overload_in_words
+from orchestration.commands.advise.policy import policy_of, setting_name
+from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
+from orchestration.config.limits import format_quorums
+from orchestration.engines.interface.runbook import replication_of, runbook_of
+from orchestration.engines.interface.unknown import (
+    HiddenQuorum,
+)
+from orchestration.report.markup import code, literal
+from orchestration.runs.engines import recorded_engine
+from orchestration.text import exact, series
+
+
+def headline(advice: Advice, decision: Decision) -> str:
+    recommended = advice.recommended_options
+    engines = dict.fromkeys(option.engine for option in advice.options)
+    sentences = [given_up(option, advice) for option in recommended]
+    sentences += [facts_of(option, advice).shortage for option in recommended]
+    sentences += [overload_in_words(advice, engine) for engine in engines]
+    for option in recommended:
+        sentences.append(_recommendation(option, advice) + _bad_news(option, advice))
+    is_explained = decision.cause is Cause.OVERLOAD or is_every_quorum_hidden(advice)
+    if not recommended and not is_explained:
+        sentences.append(_why_none(advice))
+    for option in advice.described_options:
+        if option.hidden and option not in recommended:
+            sentences.append(_as_it_is(option.hidden, option, advice) + _bad_news(option, advice))
+    if breached := advice.conditions.breached_in_rehearsal:
+        sentences.append(f"The application did not meet {series(map(code, breached))}.")
+    return " ".join(filter(None, sentences))
+
+
+def _as_it_is(k: HiddenQuorum, option: Option, advice: Advice) -> str:
+    sentences = [k.describe(recorded_engine(option.engine).follower_noun)]
+    subject = f"the {option.engine} cluster" if advice.has_several_engines else "the cluster"
+    advice = replace(advice, options=advice.options_of(option.engine))
+    if option.protection == MISSED:
+        sentences.append("A drill lost acknowledged writes.")
+    if option.answer == MET:
+        sentences.append(f"As it is, {subject} {_needs(advice)}.")
+    elif option.sustains == MISSED:
+        rate = f"{exact(advice.rate_needed or 0.0)} {advice.rate_unit}"
+        sentences.append(f"As it is, {subject} does not sustain {rate}.")
+    elif advice.conditions.requirements and option.answer == MISSED:
+        sentences.append(f"As it is, {subject} misses your requirements.")
+    elif advice.conditions.requirements:
+        sentences.append(f"Whether {subject} {_needs(advice)} is inconclusive.")
+    return " ".join(sentences)
+
+
+def _recommendation(option: Option, advice: Advice) -> str:
+    if isinstance(option.quorum, HiddenQuorum):
+        return _as_it_is(option.quorum, option, advice)
+    policy = policy_of(option, advice)
+    title = runbook_of(policy).title or f"Use {replication_of(policy)}"
+    where = f" on {option.engine}" if advice.has_several_engines else ""
+    # The user's rate is tested only on an engine that has a search.
+    advice = replace(advice, options=advice.options_of(option.engine))
+    if can_lose_data(option):
+        safe = [
+            other.k for other in advice.options if other.answer == MET and not can_lose_data(other)
+        ]
+        alternative = "No k is known to do so without data loss."
+        if safe:
+            alternative = f"The smallest k that does so without data loss is k={safe[0]}."
+        setting = replication_of(policy).capitalize()
+        return f"{setting} (k={option.k}){where} {_needs(advice)}, but can lose data. {alternative}"
+    if facts_of(option, advice).shortage and runbook_of(policy).configuration:
+        title = f"Once that is resolved, {title[0].lower()}{title[1:]}"
+    text = f"{title} (k={option.k}){where}."
+    answers = advice.answers_on(option)
+    has_rate = bool(advice.rate_needed) and not (answers and answers.load.rate)
+    if advice.conditions.requirements or has_rate:
+        text += f" It {_needs(advice, has_rate=has_rate)}."
+    if facts_of(option, advice).has_lost_after_failover:
+        text += " In a drill, it ended at a failover, and the next failover lost data."
+    if has_unfinished_outage(option, advice):
+        text += " First find out why writes did not resume in a drill."
+    return text
+
+
+def _bad_news(option: Option, advice: Advice) -> str:
+    facts = facts_of(option, advice)
+    failure = f" In the sweep at this k, {facts.failure}." if facts.failure else ""
+    if facts.breached:
+        failure += f" A run at this k did not meet {series(map(code, facts.breached))}."
+    # A rehearsal at any k counts, because an application usually fails in the same way at each.
+    news = {"failed": facts.failed_rehearsals, "was inconclusive": facts.inconclusive_rehearsals}
+    return failure + "".join(
+        f" A rehearsal at k={format_quorums(quorums)} {text}."
+        for text, quorums in news.items()
+        if quorums
+    )
+
+
+def _why_none(advice: Advice) -> str:
+    if not advice.options:
+        return "These drills give no basis for recommending a change of the write quorum."
+    losing = [setting_name(option, advice) for option in advice.refuted_options]
+    if losing and not advice.conditions.requirements:
+        return f"No k is recommended, because a drill lost data despite {series(losing)}."
+    if advice.is_open:
+        return f"Whether any k {_needs(advice)} is still inconclusive."
+    return f"No k {_needs(advice)}."
+
+
+def _needs(advice: Advice, *, has_rate: bool = True) -> str:
+    """Return the requirements as a predicate: "meets p99<80ms and sustains 300 writes/s"."""
+    requirements = " and ".join(literal(each.text) for each in advice.conditions.requirements)
+    text = f"meets {requirements}" if requirements else "prevents data loss in a failover"
+    rate = advice.rate_needed if has_rate else None
+    if advice.conditions.needs_protection:
+        text = f"protects acknowledged writes{',' if rate else ' and'} {text}"
+    return text if rate is None else f"{text} and sustains {exact(rate)} {advice.rate_unit}"
