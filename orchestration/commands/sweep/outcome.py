@@ -80,12 +80,14 @@ class Sweep(NamedTuple):
         configurations: the same as the report shows them. Rare request names are pooled, and costs
             that the machine has hidden are marked.
         main: the one that the headline is about, or None if the run stopped before it.
+        request: the request that the headline is about, or "" for all requests together.
     """
 
     run: Run
     measured: Sequence[Configuration]
     configurations: Sequence[Configuration]
     main: Configuration | None
+    request: str
     thresholds: list[ThresholdResult]
 
     @property
@@ -94,6 +96,13 @@ class Sweep(NamedTuple):
 
     def baseline_of(self, configuration: Configuration) -> Configuration:
         return costs.same_except_k(self.configurations, configuration)[0]
+
+    def result_at(self, configuration: Configuration) -> Configuration | Operation:
+        """Return the latencies of the headline's request at one k."""
+        return configuration.operations.get(self.request, configuration)
+
+    def shows_cost_at(self, configuration: Configuration) -> bool:
+        return costs.shows_cost(self.result_at(configuration))
 
 
 class Outcome(NamedTuple):
@@ -178,11 +187,13 @@ def _sweep_of(run: Run) -> Sweep:
     measured = configurations_of(run.rows, run.manifest.ack)
     pooled = with_rare_names_pooled(run, measured) if run.manifest.custom else measured
     configurations = costs.as_reported(run, pooled)
+    main = costs.main_configuration(configurations, run.manifest)
     return Sweep(
         run=run,
         measured=measured,
         configurations=configurations,
-        main=costs.main_configuration(configurations, run.manifest),
+        main=main,
+        request=costs.main_request(main) if main else "",
         thresholds=evaluate_all(settings.thresholds, measured, run.rows, settings.quorums),
     )
 
@@ -201,16 +212,20 @@ def _find_missing_follower(sweep: Sweep) -> Finding | None:
 
 
 def _find_no_result(sweep: Sweep) -> Finding | None:
-    measured = sweep.measured
-    if any(each.throughput for each in measured):
+    """Any one of these is a result."""
+    for configuration in sweep.measured:
+        mean = configuration.shown_ms.get("mean")
+        if sweep.baseline_of(configuration).is_quotable:  # the smallest k has a valid mean
+            return None
+        if costs.shows_cost(configuration):  # for all requests together
+            return None
+        if configuration.throughput:  # only a user's own workload in a closed loop has one
+            return None
+        if sweep.thresholds and mean and mean.is_bounded:  # thresholds need no baseline
+            return None
+    if any(map(sweep.shows_cost_at, sweep.configurations)):  # for the headline's request
         return None
-    if sweep.thresholds:  # they ask about single values of k, which need no baseline
-        means = (each.shown_ms.get("mean") for each in measured)
-        has_result = any(mean and mean.is_bounded for mean in means)
-    else:
-        has_baseline = any(sweep.baseline_of(each).is_quotable for each in measured)
-        has_result = has_baseline or any(map(costs.shows_cost, measured))
-    return None if has_result else Finding(Status.NO_RESULT)
+    return Finding(Status.NO_RESULT)
 
 
 def _find_no_wait(sweep: Sweep) -> Finding | None:
@@ -248,7 +263,9 @@ def _find_too_few_requests(sweep: Sweep) -> Finding | None:
 def _find_noise(sweep: Sweep) -> Finding | None:
     """The mean that the main k adds is valid, but its interval is wide and includes zero."""
     main = sweep.main
-    if main is None or latency_effect(main, "mean") != "noisy":
+    if main is None:
+        return None
+    if "noisy" not in {latency_effect(main, "mean"), latency_effect(sweep.result_at(main), "mean")}:
         return None
     if main.throughput and main.throughput.is_significant:
         return None
@@ -265,14 +282,14 @@ def _find_marks(sweep: Sweep) -> Finding | None:
 
 def _is_left_open(sweep: Sweep, configuration: Configuration) -> bool:
     """Whether a mark leaves a question of the sweep open: its thresholds, or else the cost of k."""
-    mean = configuration.shown_ms.get("mean")
+    mean = sweep.result_at(configuration).shown_ms.get("mean")
     if mean and mean.is_valid:
         return False
     if mean and mean.is_bounded and sweep.are_thresholds_decided:
         return False
     baseline, *others = costs.same_except_k(sweep.configurations, configuration)
     compared = others if others and configuration is baseline else [configuration]
-    return not all(map(costs.shows_cost, compared))
+    return not all(map(sweep.shows_cost_at, compared))
 
 
 def _find_busy_machine(sweep: Sweep) -> Finding | None:
