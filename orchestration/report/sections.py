@@ -44,11 +44,16 @@ def measured(verdict: str, status: str) -> Judgement:
 
     Thresholds do not matter here: a valid measurement can show that a threshold was breached.
     """
-    text, tone = VERDICTS[verdict]
-    if status != "complete":
-        text += f"{', but' if verdict == 'valid' else ','} incomplete ({status})"
-        tone = tone if verdict == "violated" else "doubtful"
-    return Judgement("Measurement", text, tone)
+    return badge(*VERDICTS[verdict], status)
+
+
+def badge(text: str, tone: Tone, status: str) -> Judgement:
+    """Return the badge of a measurement, which also says if the run was stopped."""
+    if status == "complete":
+        return Judgement("Measurement", text, tone)
+    if tone == "good":
+        return Judgement("Measurement", f"{text}, but incomplete ({status})", "doubtful")
+    return Judgement("Measurement", f"{text}, incomplete ({status})", tone)
 
 
 def acknowledgment(run: Run) -> Prose:

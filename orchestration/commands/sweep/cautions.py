@@ -1,6 +1,6 @@
 """The warnings of a sweep, one for each cause, and its status."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from orchestration.analysis.stats import STATISTICS
@@ -14,7 +14,7 @@ from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.load.contract.silences import SHORTEST_STALL_MS
 from orchestration.report import marks, sections
-from orchestration.report.document import Caution, Judgement
+from orchestration.report.document import Caution, Judgement, Tone
 from orchestration.report.incidents import application_warnings, incidents, often_failing
 from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
@@ -39,31 +39,31 @@ GUESSED: Final = (
 )
 # A read that takes more than this share of the longest catch-up time misses many stale copies.
 LATE_SHARE: Final = 0.25
-REASONS: Final = {
-    Status.NO_WAIT: "no wait for the quorum",
-    Status.UNCLEAR_WAIT: "noise between trials",
-    Status.NOISY: "noise between trials",
-    Status.BUSY_MACHINE: "busy machine",
+BADGES: Final[Mapping[Status, tuple[str, Tone]]] = {
+    Status.REPLICAS_DIFFER: sections.VERDICTS["violated"],
+    Status.FOLLOWER_MISSING: ("inconclusive (a {follower} was missing)", "doubtful"),
+    Status.OVERLOAD_WITHOUT_RESULT: ("overload at {where} (no valid result)", "bad"),
+    Status.NO_RESULT: ("inconclusive (no valid result)", "doubtful"),
+    Status.NO_WAIT: ("inconclusive (no wait for the quorum)", "doubtful"),
+    Status.UNCLEAR_WAIT: ("inconclusive (unclear wait for the quorum)", "doubtful"),
+    Status.OVERLOAD: ("overload at {where}", "bad"),
+    Status.BACKLOG: ("inconclusive at {where} (growing backlog)", "doubtful"),
+    Status.FULL_MACHINE: ("inconclusive at {where} (overloaded CPUs)", "doubtful"),
+    Status.TOO_FEW_REQUESTS: ("inconclusive (too few requests)", "doubtful"),
+    Status.NOISY: ("inconclusive (noise between trials)", "doubtful"),
+    Status.MARKED: ("inconclusive at {where}", "doubtful"),
+    Status.BUSY_MACHINE: ("inconclusive (busy machine)", "doubtful"),
+    Status.VALID: sections.VERDICTS["valid"],
 }
 
 
 def badge(outcome: Outcome) -> Judgement:
-    manifest, status = outcome.sweep.run.manifest, outcome.status
+    manifest = outcome.sweep.run.manifest
     keys = [configuration.key for configuration in outcome.sweep.configurations]
-    if status is Status.REPLICAS_DIFFER or manifest.status != "complete":
-        return sections.measured(outcome.verdict, manifest.status)
-    if status is Status.OVERLOAD:
-        where = wording.listed([each.key for each in outcome.at(status)], among=keys)
-        return Judgement("Measurement", f"overload at {where}", "bad")
-    if status is Status.FOLLOWER_MISSING and keys:
-        text = f"incomplete (a {wording.engine_of(manifest).follower_noun} was missing)"
-    elif status in REASONS:
-        text = f"inconclusive ({REASONS[status]})"
-    elif doubtful := [each.key for each in outcome.at(Status.BACKLOG, Status.MARKED)]:
-        text = f"inconclusive at {wording.listed(doubtful, among=keys)}"
-    else:
-        return sections.measured(outcome.verdict, manifest.status)
-    return Judgement("Measurement", text, "doubtful")
+    where = wording.listed([each.key for each in outcome.at(outcome.status)], among=keys)
+    text, tone = BADGES[outcome.status]
+    text = text.format(where=where, follower=wording.engine_of(manifest).follower_noun)
+    return sections.badge(text, tone, manifest.status)
 
 
 def cautions(run: Run, summary: Summary, configurations: Sequence[Configuration]) -> list[Caution]:

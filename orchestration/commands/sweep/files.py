@@ -205,6 +205,8 @@ def _as_fault(
             return "error", configuration.status, configuration.reason
         case Problem.REPLICAS_UNCHECKED:
             return "error", "parity", Reason(Code.REPLICAS_UNCHECKED).describe(engine)
+        case Problem.NO_RESULT:
+            return "error", "unknown", "the mean latency is not valid"
         case None:
             return None, "", ""
 

@@ -1,8 +1,25 @@
-"""Decides the outcome of a sweep. Pure, and without wording."""
+"""Decides the outcome of a sweep. Pure, and without wording.
+
+`outcome_of` applies a list of rules in order. The first that applies gives the `Status`, which is
+the badge. `Outcome.cause` adds the thresholds and ``--strict``, and gives the exit code.
+
+The rules read one *configuration* per k and acknowledgment level, and use these terms:
+
+- The *baseline* is the smallest k. The *cost* of another k is the latency that it adds to that.
+- The *main* k is ceil(followers / 2) if that was planned, and otherwise the largest k.
+- The *headline's request* is the one that the main k slows most, if a user's own workload has
+  several. Otherwise all requests count together.
+- A figure is *valid* if it has no mark. It is *bounded* if it is valid, or has a range ``within``.
+- A k *shows its cost* if the added mean is valid, or if it is marked but its ``within`` lies above
+  zero. If only the median shows an increase, that counts instead.
+
+A run that was stopped has an outcome too, but its badge adds "incomplete", and the command that
+measured it exits with the code of the signal or the error.
+"""
 
 from collections.abc import Sequence
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from orchestration.commands.sweep import costs
 from orchestration.commands.sweep.requests import with_rare_names_pooled
@@ -21,18 +38,21 @@ from orchestration.runs.records import Run
 
 
 class Status(Enum):
+    """The badges, in the order of the rules. With the first four, the exit code is never 0."""
+
     REPLICAS_DIFFER = auto()
-    OVERLOAD = auto()
     FOLLOWER_MISSING = auto()
+    OVERLOAD_WITHOUT_RESULT = auto()
+    NO_RESULT = auto()
     NO_WAIT = auto()
     UNCLEAR_WAIT = auto()
-    NOISY = auto()
+    OVERLOAD = auto()
     BACKLOG = auto()
-    MARKED = auto()
     FULL_MACHINE = auto()
-    BUSY_MACHINE = auto()
-    NO_RESULT = auto()
     TOO_FEW_REQUESTS = auto()
+    NOISY = auto()
+    MARKED = auto()
+    BUSY_MACHINE = auto()
     VALID = auto()
 
 
@@ -46,14 +66,15 @@ class Cause(Enum):
     STRICT = auto()
     SUCCESS = auto()
 
-    @property
-    def exit_code(self) -> ExitCode:
-        codes = {
-            Cause.REPLICAS_DIFFER: ExitCode.VIOLATED,
-            Cause.THRESHOLD_BREACHED: ExitCode.BREACHED,
-            Cause.SUCCESS: ExitCode.OK,
-        }
-        return codes.get(self, ExitCode.UNKNOWN)
+
+EXIT_CODES: Final = {
+    Cause.REPLICAS_DIFFER: ExitCode.VIOLATED,  # 1
+    Cause.THRESHOLD_BREACHED: ExitCode.BREACHED,  # 99
+    Cause.THRESHOLD_UNDECIDED: ExitCode.UNKNOWN,  # 2
+    Cause.INCONCLUSIVE: ExitCode.UNKNOWN,
+    Cause.STRICT: ExitCode.UNKNOWN,
+    Cause.SUCCESS: ExitCode.OK,  # 0
+}
 
 
 class Problem(Enum):
@@ -63,6 +84,7 @@ class Problem(Enum):
     STORE_FAILED = auto()
     TRIAL_DISTORTED = auto()
     REPLICAS_UNCHECKED = auto()
+    NO_RESULT = auto()
 
 
 class Finding(NamedTuple):
@@ -123,9 +145,13 @@ class Outcome(NamedTuple):
 
     @property
     def verdict(self) -> RunVerdict:
-        if self.has(Status.REPLICAS_DIFFER):
+        if self.status is Status.REPLICAS_DIFFER:
             return "violated"
-        if self.has(Status.FOLLOWER_MISSING, Status.NO_RESULT):
+        if self.status in {
+            Status.FOLLOWER_MISSING,
+            Status.OVERLOAD_WITHOUT_RESULT,
+            Status.NO_RESULT,
+        }:
             return "unknown"
         return "valid"
 
@@ -161,22 +187,24 @@ class Outcome(NamedTuple):
             return Problem.TRIAL_DISTORTED
         if configuration.parity == "error":
             return Problem.REPLICAS_UNCHECKED
+        if self.has(Status.NO_RESULT) and not configuration.is_quotable:
+            return Problem.NO_RESULT
         return None
 
 
 def outcome_of(run: Run) -> Outcome:
     rules = (
         _find_differing_replicas,
-        _find_overload,
         _find_missing_follower,
-        _find_no_wait,
-        _find_noise,
-        _find_backlog,
-        _find_marks,
-        _find_full_machine,
-        _find_busy_machine,
         _find_no_result,
+        _find_no_wait,
+        _find_overload,
+        _find_backlog,
+        _find_full_machine,
         _find_too_few_requests,
+        _find_noise,
+        _find_marks,
+        _find_busy_machine,
     )
     sweep = _sweep_of(run)
     return Outcome(sweep, [finding for rule in rules if (finding := rule(sweep))])
@@ -225,6 +253,8 @@ def _find_no_result(sweep: Sweep) -> Finding | None:
             return None
     if any(map(sweep.shows_cost_at, sweep.configurations)):  # for the headline's request
         return None
+    if overload := _find_overload(sweep):
+        return Finding(Status.OVERLOAD_WITHOUT_RESULT, overload.at)
     return Finding(Status.NO_RESULT)
 
 
@@ -239,21 +269,25 @@ def _find_no_wait(sweep: Sweep) -> Finding | None:
 
 
 def _find_overload(sweep: Sweep) -> Finding | None:
+    """Most trials of the user's own workload were saturated."""
     overloaded = [each for each in sweep.configurations if each.kept_up == "no"]
     return Finding(Status.OVERLOAD, overloaded) if overloaded else None
 
 
 def _find_backlog(sweep: Sweep) -> Finding | None:
+    """Some of its trials were saturated, or all together show a growing backlog."""
     behind = [each for each in sweep.configurations if each.kept_up == "doubtful"]
     return Finding(Status.BACKLOG, behind) if behind else None
 
 
 def _find_full_machine(sweep: Sweep) -> Finding | None:
+    """Its tasks fell behind while this machine had no CPU time to spare."""
     starved = [each for each in sweep.configurations if each.kept_up == "machine"]
     return Finding(Status.FULL_MACHINE, starved) if starved else None
 
 
 def _find_too_few_requests(sweep: Sweep) -> Finding | None:
+    """The main k was not reached, or only one to nine of its requests succeeded."""
     main = sweep.main
     if main is None or (main.headline_ok and main.is_handful):
         return Finding(Status.TOO_FEW_REQUESTS)
@@ -261,7 +295,10 @@ def _find_too_few_requests(sweep: Sweep) -> Finding | None:
 
 
 def _find_noise(sweep: Sweep) -> Finding | None:
-    """The mean that the main k adds is valid, but its interval is wide and includes zero."""
+    """The main k's cost is valid but noisy, and neither a throughput nor a request shows an effect.
+
+    It is noisy if its interval includes zero, and reaches beyond both 10% of the baseline and 0.5 ms.
+    """
     main = sweep.main
     if main is None:
         return None
@@ -281,15 +318,16 @@ def _find_marks(sweep: Sweep) -> Finding | None:
 
 
 def _is_left_open(sweep: Sweep, configuration: Configuration) -> bool:
-    """Whether a mark leaves a question of the sweep open: its thresholds, or else the cost of k."""
+    """Whether a marked or missing mean leaves a question open: a threshold, or the cost of k."""
     mean = sweep.result_at(configuration).shown_ms.get("mean")
     if mean and mean.is_valid:
         return False
     if mean and mean.is_bounded and sweep.are_thresholds_decided:
         return False
     baseline, *others = costs.same_except_k(sweep.configurations, configuration)
-    compared = others if others and configuration is baseline else [configuration]
-    return not all(map(sweep.shows_cost_at, compared))
+    if configuration is baseline and others:
+        return not all(map(sweep.shows_cost_at, others))
+    return not sweep.shows_cost_at(configuration)
 
 
 def _find_busy_machine(sweep: Sweep) -> Finding | None:

@@ -12,7 +12,7 @@ import msgspec
 from orchestration.commands.sweep import costs
 from orchestration.commands.sweep.headline import headline, many_failures
 from orchestration.commands.sweep.next_command import is_overloaded_application, suggest
-from orchestration.commands.sweep.outcome import Cause, Outcome, Status, outcome_of
+from orchestration.commands.sweep.outcome import EXIT_CODES, Cause, Outcome, Status, outcome_of
 from orchestration.commands.sweep.protection import Protection, protection
 from orchestration.findings import causes, wording
 from orchestration.findings.configurations import Configuration, RunVerdict
@@ -165,12 +165,12 @@ def _next_step(outcome: Outcome) -> Suggestion:
 
 
 def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
-    return summary.outcome.cause(is_strict=is_strict).exit_code
+    return EXIT_CODES[summary.outcome.cause(is_strict=is_strict)]
 
 
 def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, str]:
     cause = summary.outcome.cause(is_strict=is_strict)
-    return cause.exit_code, _describe_cause(cause, summary)
+    return EXIT_CODES[cause], _describe_cause(cause, summary)
 
 
 def _describe_cause(cause: Cause, summary: Summary) -> str:
