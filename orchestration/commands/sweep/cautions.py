@@ -88,6 +88,8 @@ def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
     )
     if has_others or not summary.main_k:
         yield Caution(protection.durability, mark="Durability:")
+    if protection.has_too_few_followers:
+        yield Caution(protection.availability, mark="Availability:")
     for text in protection.zone_warnings:
         yield Caution(text, mark="Warning:")
 

@@ -31,6 +31,7 @@ class Protection(NamedTuple):
     durability: str
     availability: str
     zone_warnings: Sequence[str] = ()
+    has_too_few_followers: bool = False
 
     @property
     def paragraphs(self) -> list[str]:
@@ -77,7 +78,9 @@ def protection(run: Run, trial: TrialRow, ack: str) -> Protection:
     is_owners = is_attached(run.manifest) and {row.k for row in run.rows} == {trial.k}
     if trial.k and is_owners and engine.takes_names and not setting:
         availability = "unknown, because the run did not record whom writes wait for."
-    return Protection(durability, availability, _zone_warnings(guaranteed, trial.k, engine))
+    zone_warnings = _zone_warnings(guaranteed, trial.k, engine)
+    has_too_few_followers = guaranteed.failures_without_blocking < 0
+    return Protection(durability, availability, zone_warnings, has_too_few_followers)
 
 
 def _durability(guaranteed: Guarantees, ack: str, engine: Engine, manager: str) -> str:
