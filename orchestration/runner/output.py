@@ -51,8 +51,10 @@ def report_run(
     # An error does not hide what the run has found before it.
     has_failed = exit_code in {ExitCode.VIOLATED, ExitCode.BREACHED}
     override = None if has_failed and outcome.exit_code == ExitCode.UNKNOWN else outcome.exit_code
-    # A printed document gives the reason itself.
-    if (output.prints_report and not output.is_json) or override is not None:
+    # A printed document gives the reason itself, but does not know about --strict.
+    is_due_to_strict = exit_code != run_type.conclude(report.summary, is_strict=False)[0]
+    is_explained = output.prints_report and not output.is_json and not is_due_to_strict
+    if is_explained or override is not None:
         reason = ""
     problem = f"{reason} {outcome.message}".strip()
     if output.prints_report:

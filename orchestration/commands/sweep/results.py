@@ -170,7 +170,7 @@ def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
 
 def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, str]:
     cause = summary.outcome.cause(is_strict=is_strict)
-    return EXIT_CODES[cause], _describe_cause(cause, summary)
+    return EXIT_CODES[cause], _describe_cause(cause, summary).strip()
 
 
 def _describe_cause(cause: Cause, summary: Summary) -> str:
@@ -179,8 +179,10 @@ def _describe_cause(cause: Cause, summary: Summary) -> str:
             return _describe_mismatch(summary)
         case Cause.THRESHOLD_BREACHED | Cause.THRESHOLD_UNDECIDED:
             return _describe_thresholds(summary)
-        case Cause.INCONCLUSIVE | Cause.STRICT:
+        case Cause.INCONCLUSIVE:
             return _describe_gaps(summary) or summary.headline
+        case Cause.STRICT:
+            return f"With --strict, a distorted result does not pass. {_describe_gaps(summary)}"
         case Cause.SUCCESS:
             return ""
 
