@@ -37,12 +37,13 @@ from orchestration.report.incidents import application_warnings, failed_starts, 
 from orchestration.report.markup import literal
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.text import ABSENT, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
     from matplotlib.axes import Axes
@@ -52,10 +53,18 @@ if TYPE_CHECKING:
     from orchestration.config.thresholds import Threshold
     from orchestration.findings.figure import Figure as Latency
     from orchestration.report.charts import LineEnd
+    from orchestration.report.document import Tone
     from orchestration.runs.records import Run
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
-DOUBTS = {Status.INCONCLUSIVE: "inconclusive", Status.LOWER_BOUND: "lower bound"}
+BADGES: Mapping[Status, tuple[str, Tone]] = {
+    Status.REPLICAS_DIFFER: sections.VERDICTS["violated"],
+    Status.FOLLOWER_MISSING: ("inconclusive (a {follower} was missing)", "doubtful"),
+    Status.NO_RESULT: sections.VERDICTS["unknown"],
+    Status.INCONCLUSIVE: ("inconclusive at k={quorums}", "doubtful"),
+    Status.LOWER_BOUND: ("lower bound at k={quorums}", "doubtful"),
+    Status.VALID: sections.VERDICTS["valid"],
+}
 LIMITS = {
     "machine": "this machine's CPUs were busy",
     "generator": "the load generator fell behind",
@@ -97,9 +106,10 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
 
 def _badge(summary: SaturationSummary) -> Judgement:
     status, quorums = summary.outcome
-    if summary.status != "complete" or status not in DOUBTS:
-        return sections.measured(summary.verdict, summary.status)
-    return Judgement("Measurement", f"{DOUBTS[status]} at k={format_quorums(quorums)}", "doubtful")
+    text, tone = BADGES[status]
+    follower = recorded_engine(summary.engine).follower_noun
+    text = text.format(quorums=format_quorums(quorums), follower=follower)
+    return sections.badge(text, tone, summary.status)
 
 
 def at_final_rates(search: SearchRun, summary: SaturationSummary) -> Iterator[Caution]:

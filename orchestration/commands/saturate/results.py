@@ -15,7 +15,7 @@ from orchestration.analysis import search
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import STATISTICS, Effect, effect_of
-from orchestration.commands.saturate.outcome import Outcome, outcome_of
+from orchestration.commands.saturate.outcome import Outcome, Status, outcome_of
 from orchestration.config.thresholds import nouns_of
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -266,7 +266,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         unit=wording.rate_noun(manifest) if manifest.custom else msgspec.UNSET,
         hidden=wording.hidden_quorum(manifest) or msgspec.UNSET,
     )
-    summary = replace(summary, sentence=_sentence(summary), headline=_headline(summary))
+    summary = replace(summary, sentence=_sentence(summary), headline=_headline(summary, outcome))
     vars(summary)["outcome"] = outcome
     return summary
 
@@ -565,7 +565,17 @@ def _finding(summary: SaturationSummary) -> str:
     return title(summary)
 
 
-def _headline(summary: SaturationSummary) -> str:
+def _headline(summary: SaturationSummary, outcome: Outcome) -> str:
+    rates = _rates_in_words(summary)
+    if outcome.status is Status.REPLICAS_DIFFER:
+        return f"The replicas have different data. {rates}"
+    if outcome.status is Status.FOLLOWER_MISSING:
+        follower = recorded_engine(summary.engine).follower_noun
+        return f"A {follower} was missing, so this run is inconclusive. {rates}"
+    return rates
+
+
+def _rates_in_words(summary: SaturationSummary) -> str:
     result = _subject(summary)
     base = summary.results[0]
     if summary.counts_tasks and result and result.share_is != "exact" and base is not result:

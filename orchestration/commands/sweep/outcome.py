@@ -297,7 +297,7 @@ def _find_too_few_requests(sweep: Sweep) -> Finding | None:
 def _find_noise(sweep: Sweep) -> Finding | None:
     """The main k's cost is valid but noisy, and neither a throughput nor a request shows an effect.
 
-    It is noisy if its interval includes zero, and reaches beyond both 10% of the baseline and 0.5 ms.
+    A noisy interval includes zero, and reaches beyond both 10% of the baseline and 0.5 ms.
     """
     main = sweep.main
     if main is None:
