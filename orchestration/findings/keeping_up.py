@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Literal
 
 from orchestration.findings.full_machine import is_machine_full
-from orchestration.findings.validity import is_at_most_slowed
+from orchestration.findings.validity import is_at_most_slowed, is_upper_bound
 from orchestration.runs.records import TrialRow
 from orchestration.trials.delivery import has_growing_backlog
 
@@ -18,6 +18,6 @@ def kept_up(trials: Sequence[TrialRow]) -> KeptUp:
         return "no"
     if saturated:
         return "machine" if any(map(is_machine_full, saturated)) else "doubtful"
-    if not is_at_most_slowed(trials, "mean"):
+    if not (is_at_most_slowed(trials, "mean") or is_upper_bound(trials, "mean")):
         return "unknown"
     return "doubtful" if has_growing_backlog(trials) else "yes"
