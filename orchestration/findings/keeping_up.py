@@ -21,3 +21,10 @@ def kept_up(trials: Sequence[TrialRow]) -> KeptUp:
     if not (is_at_most_slowed(trials, "mean") or is_upper_bound(trials, "mean")):
         return "unknown"
     return "doubtful" if has_growing_backlog(trials) else "yes"
+
+
+def has_backlog(trials: Sequence[TrialRow]) -> bool:
+    """Whether requests were due faster than they were answered, for whichever reason."""
+    if any(row.rate and row.status == "saturated" for row in trials):
+        return True
+    return trials[0].is_custom and has_growing_backlog(trials)

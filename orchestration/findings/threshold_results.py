@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -18,7 +19,9 @@ from orchestration.config.thresholds import (
     quoted,
 )
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
+from orchestration.findings.keeping_up import has_backlog
 from orchestration.findings.latencies import latency_figure, origin_of, why_not_measured
+from orchestration.findings.stalls import with_stalls_ms
 from orchestration.findings.validity import has_valid_counts, with_headline
 from orchestration.findings.wording import labels, listed
 from orchestration.runs.reasons import Code, Reason
@@ -37,6 +40,7 @@ if TYPE_CHECKING:
 RunResult = Literal["passed", "failed", "unclear", "unknown"]
 _WORST_FIRST: Final[tuple[ThresholdStatus, ...]] = ("breached", "unknown", "unclear", "passed")
 NAMES_SUGGESTED: Final = 3
+_OBJECTIONS: Final = {Code.GROWING_BACKLOG: "growing backlog", Code.STALL_LEFT_OUT: "stall"}
 
 
 class Check(ConfigurationKey, frozen=True, kw_only=True):
@@ -170,10 +174,29 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
         if figure is None and has_valid_counts(trials):
             obstacle, details = "no data", Reason(Code.NONE_FINISHED).describe()
     status = figure.check(threshold.is_met_by) if figure else "unknown"
+    if figure and status == "passed" and (code := _objection(threshold, figure, trials)):
+        reason = Reason(code)
+        figure = Figure(figure.value, None, UNRELIABLE, [reason], figure.origin)
+        status, obstacle, details = "unknown", _OBJECTIONS[code], reason.describe()
     check = Check(**asdict(configuration.key), status=status, figure=figure)
     if figure is None or status == "unknown" or figure.is_growing or figure.mark == TOO_HIGH:
         return replace(check, reason=f"{obstacle}: {details}", obstacle=obstacle)
     return replace(check, measured=figure.value, ci95=figure.ci95)
+
+
+def _objection(threshold: Threshold, figure: Figure, trials: Sequence[TrialRow]) -> Code | None:
+    """Return what the run reports against a pass, although the figure meets the limit."""
+    if threshold.is_response_time:
+        if has_backlog(trials) and not threshold.is_met_by(math.inf):
+            return Code.GROWING_BACKLOG
+        if not threshold.is_met_by(with_stalls_ms(trials, threshold.quantity, figure.bounds.most)):
+            return Code.STALL_LEFT_OUT
+    if threshold.quantity == "rate" and has_backlog(trials):
+        # With random arrivals, a trial that falls behind can still exceed the planned rate.
+        below_planned = math.nextafter(trials[0].rate or 0.0, 0.0)
+        if not threshold.is_met_by(below_planned):
+            return Code.GROWING_BACKLOG
+    return None
 
 
 def _error_percent(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | None:
@@ -201,7 +224,8 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Figure | 
         for row in trials
         if row.achieved_rate is not None
     ]
-    if configuration.rate is not None and all(row.offered and has_kept_up(row) for row in trials):
+    is_served = all(row.offered and has_kept_up(row) for row in trials) and not has_backlog(trials)
+    if configuration.rate is not None and is_served:
         rates = [configuration.rate * row.samples / row.offered for row in trials]
     if len(rates) < len(trials):
         return None

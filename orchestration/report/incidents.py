@@ -249,7 +249,13 @@ def _stalls(run: Run, configurations: Sequence[Configuration]) -> Iterator[Cauti
     if stalls_ms := [stall_ms for each in stalled for stall_ms in each.stalls_ms]:
         trials = count(sum(each.trials for each in stalled), "trial")
         cause += f", for up to {seconds(max(stalls_ms) / 1_000)}, in {len(stalls_ms)} of {trials}"
-    yield Caution(f"{cause}.", "The latencies include that. See the chart of latency over time.")
+    if any(each.users for each in stalled):
+        cause += ". A closed loop leaves most of that out of its latencies"
+        yield Caution(f"{cause}.", "To measure it in full, pass --rate.")
+    else:
+        yield Caution(
+            f"{cause}.", "The latencies include that. See the chart of latency over time."
+        )
 
 
 def _seems_stalled(configuration: Configuration) -> bool:

@@ -67,6 +67,8 @@ class Code(StrEnum):
     NO_MODEL = "no_model"
     BUSY_DIFFERENCE = "busy_difference"
     LOAD_NOT_DELIVERED = "load_not_delivered"
+    GROWING_BACKLOG = "growing_backlog"
+    STALL_LEFT_OUT = "stall_left_out"
 
 
 class _Wording(NamedTuple):
@@ -201,6 +203,11 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.BUSY_DIFFERENCE: _Wording("the difference reflects a busy machine, not the quorum"),
     Code.LOAD_NOT_DELIVERED: _Wording(
         "the planned load was not delivered", "Use fewer users, or a lower rate."
+    ),
+    Code.GROWING_BACKLOG: _Wording("a longer run would fall further behind", _LOWER_RATE),
+    Code.STALL_LEFT_OUT: _Wording(
+        "the latencies leave out requests that a stall held back, which could breach the limit",
+        "Find the cause of the stall. To measure its full effect, pass --rate.",
     ),
 }
 # These replace the code's own remedy if a reason has the value "cause".

@@ -43,6 +43,7 @@ from orchestration.engines.interface.unknown import (
 from orchestration.findings.figure import Figure
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
+from orchestration.runs.reasons import Code, Reason
 from orchestration.text import (
     count,
     estimated,
@@ -142,6 +143,9 @@ class Reasons:
         return self._next_runs.for_narrower_interval(swept) if swept else self.not_swept()
 
     def how_to_sweep(self, requirement: Threshold, tested: Tested) -> str:
+        stall = Reason(Code.STALL_LEFT_OUT)
+        if tested.figure and stall in tested.figure.reasons:
+            return f"{stall.describe()}; find its cause, or sweep at a fixed `--rate`"
         next_runs = self._next_runs._replace(request=tested.request)
         return literal(tested.reason) or next_runs.for_latency(
             self._measured.latency, requirement.quantity, tested.figure
