@@ -75,7 +75,8 @@ BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 # The others often differ by `LARGE_PERCENT` between equal runs, so their increase counts from the
 # upper end of BASE's interval.
 STEADY = frozenset({"mean", "p50"})
-# Whatever k costs, noise does not both double one of those and add more than this to it.
+# Whatever k costs, noise adds no more than this to a valid latency. Nor does it both double a marked
+# mean or median and add more than this.
 MOST_NOISE_MS = 2.0
 # These conditions may differ, because they only change which trials are run.
 FREE = frozenset({"quorums", "trials"})
@@ -321,7 +322,9 @@ class _Tolerance(NamedTuple):
         if not (is_marked or self.is_asynchronous):
             return NEGLIGIBLE_MS
         tolerated_ms = LARGE_PERCENT / 100 * self.costs_ms.get(name, 0.0)
-        if name in STEADY:
+        if not is_marked:
+            tolerated_ms = min(tolerated_ms, MOST_NOISE_MS)
+        elif name in STEADY:
             tolerated_ms = min(tolerated_ms, max(base_ms, MOST_NOISE_MS))
         return max(NEGLIGIBLE_MS, tolerated_ms)
 
