@@ -34,6 +34,7 @@ from orchestration.findings.configurations import (
 from orchestration.findings.figure import Figure as Latency
 from orchestration.findings.figure import text_of
 from orchestration.findings.foreseen import foreseen
+from orchestration.findings.waiting import doubt_about_wait
 from orchestration.findings.wording import ack_meaning_in, hidden_quorum, load
 from orchestration.report import charts as report_charts
 from orchestration.report.document import (
@@ -350,7 +351,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
                 for name, run in _by_name(runs).items()
                 for incident in (
                     *incidents(run, reported_configurations(run), name),
-                    *wait_doubts(run, name),
+                    *wait_doubts(doubt_about_wait(run.rows), name),
                 )
             ),
             *(

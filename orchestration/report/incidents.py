@@ -9,7 +9,7 @@ from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.settling import is_long_enough, remaining_shift, silent_tasks
-from orchestration.findings.waiting import doubt_about_wait
+from orchestration.findings.waiting import Doubt
 from orchestration.load.contract.behavior import merged_mix
 from orchestration.load.contract.tasks import merged_tasks
 from orchestration.report import sections
@@ -63,9 +63,8 @@ def _absences(run: Run, configurations: Sequence[Configuration]) -> Iterator[Cau
         yield Caution(f"At {where}, {clause}.")
 
 
-def wait_doubts(run: Run, name: str) -> list[Caution]:
+def wait_doubts(doubt: Doubt | None, name: str) -> list[Caution]:
     """For reports on several runs. That of the sweep, and the memo, begin with this doubt."""
-    doubt = doubt_about_wait(run.rows)
     return (
         [Caution(f"{literal(name)}: {wording.WAIT_DOUBTS[doubt].capitalize()}.")] if doubt else []
     )

@@ -28,10 +28,12 @@ from orchestration.commands.compare.metrics import (
     values_of,
 )
 from orchestration.commands.conditions import of_sweep
+from orchestration.commands.sweep.outcome import Outcome, Status, outcome_of
+from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.unknown import (
     known_ack,
 )
-from orchestration.findings.configurations import HANDFUL, configurations_of
+from orchestration.findings.configurations import HANDFUL
 from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import added_figure
 from orchestration.findings.validity import (
@@ -41,7 +43,7 @@ from orchestration.findings.validity import (
     with_headline,
     worst_status,
 )
-from orchestration.findings.wording import hidden_quorum, labels, load_options
+from orchestration.findings.wording import engine_of, hidden_quorum, labels, load_options
 from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.markup import code
 from orchestration.runs.records import ConfigurationKey, TrialStatus
@@ -75,8 +77,8 @@ BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 # The others often differ by `LARGE_PERCENT` between equal runs, so their increase counts from the
 # upper end of BASE's interval.
 STEADY = frozenset({"mean", "p50"})
-# Whatever k costs, noise adds no more than this to a valid latency. Nor does it both double a marked
-# mean or median and add more than this.
+# Whatever k costs, noise adds no more than this to a valid latency. Nor does it both double a
+# marked mean or median and add more than this.
 MOST_NOISE_MS = 2.0
 # These conditions may differ, because they only change which trials are run.
 FREE = frozenset({"quorums", "trials"})
@@ -170,6 +172,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
         margin_percent: the value of ``--margin``.
         differences, notes: the conditions that differ between the runs, and further remarks.
         warnings: sentences on failed requests, stalls, and a workload that did not wait.
+        doubts: sentences on the findings of the sweeps that keep the comparison from passing.
         configurations: the configurations that both runs have.
         only_in_base, only_in_new: configurations that only one run has.
     """
@@ -184,6 +187,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     differences: list[str]
     notes: list[str]
     warnings: list[str] = []
+    doubts: list[str] = []
     configurations: list[ConfigurationComparison] = msgspec.field(name="cells")
     only_in_base: list[ConfigurationKey]
     only_in_new: list[ConfigurationKey]
@@ -213,9 +217,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
 
         For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
         """
-        if self.only_in_base or any(
-            configuration.lacks_followers for configuration in self.configurations
-        ):
+        if self.only_in_base or self.doubts:
             return True
         metrics = self.metrics
         return all(metric.verdict == "unknown" for metric in metrics) or any(
@@ -257,6 +259,7 @@ def compare(
         )
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
     ]
+    outcomes = {"BASE": outcome_of(base), "NEW": outcome_of(new)}
     comparison = Comparison(
         base=base.manifest.run,
         new=new.manifest.run,
@@ -271,12 +274,13 @@ def compare(
         notes=[],
         warnings=[
             warning.cause
-            for name, run in (("BASE", base), ("NEW", new))
+            for name, outcome in outcomes.items()
             for warning in (
-                *incidents(run, configurations_of(run.rows, run.manifest.ack), name),
-                *wait_doubts(run, name),
+                *incidents(outcome.sweep.run, outcome.sweep.measured, name),
+                *wait_doubts(outcome.doubt_about_wait, name),
             )
         ],
+        doubts=[*_doubts(outcomes)],
         configurations=configurations,
         only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
         only_in_new=sorted(new_trials.keys() - base_trials.keys(), key=_sort_key),
@@ -286,6 +290,20 @@ def compare(
         sentence=" ".join([*_headline(comparison), _different_rates(base, new)]).strip(),
         notes=[*notes, *_notes(comparison, base, new)],
     )
+
+
+def _doubts(outcomes: Mapping[str, Outcome]) -> Iterator[str]:
+    for name, outcome in outcomes.items():
+        if outcome.has(Status.REPLICAS_DIFFER):
+            yield f"The replicas of {name} differed."
+        elif outcome.has(Status.FOLLOWER_MISSING):
+            follower = engine_of(outcome.sweep.run.manifest).follower_noun
+            yield f"A {follower} was missing in {name}."
+    # Short trials can have nearly the same latencies, however much the backlog would add later.
+    in_base = outcomes["BASE"].at(Status.OVERLOAD, Status.BACKLOG, Status.FULL_MACHINE)
+    in_new = outcomes["NEW"].at(Status.BACKLOG)
+    if quorums := {each.k for each in in_new} - {each.k for each in in_base}:
+        yield f"Only NEW had a growing backlog at k={format_quorums(quorums)}."
 
 
 def matched_trials(run: Run, other: Run) -> dict[ConfigurationKey, list[TrialRow]]:
@@ -597,8 +615,11 @@ def _headline(comparison: Comparison) -> Iterator[str]:
     increases = [] if comparison.has_regression else comparison.unconfirmed_increases
     if increases:
         yield from _unconfirmed(increases)
+    elif comparison.doubts and not comparison.has_regression:
+        yield "The comparison is inconclusive."
     elif comparison.has_uncompared_metrics and not comparison.has_regression:
         yield "The comparison is inconclusive, because valid results are missing."
+    yield from comparison.doubts
     if not metrics:
         yield "No metric of NEW can be compared with BASE."
     elif row := most_important_change(comparison.rows):
@@ -607,6 +628,8 @@ def _headline(comparison: Comparison) -> Iterator[str]:
         yield f"Of {total}, {worse} got worse and {better} improved."
     elif increases:
         return
+    elif comparison.doubts:
+        yield f"No change is confirmed in {total}."
     elif comparison.has_uncompared_metrics:
         yield f"No change is confirmed in the other {total}."
     elif {*verdicts} == {"no change"}:
