@@ -281,6 +281,15 @@ def _progress(run: Run) -> str:
 def footnote(run: Run, how: str = "") -> str:
     """Return a chart's footnote on the conditions; ``how`` replaces the load and the trials."""
     manifest = run.manifest
+    labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}
+    where = " ".join(f"{label}: {text}." for label, text in labeled.items() if text)
+    ack = f"Acknowledgment: {ack_meaning_in(manifest)}."
+    return "\n".join(line for line in (what_was_measured(run, how), ack, where) if line)
+
+
+def what_was_measured(run: Run, how: str = "") -> str:
+    """Return sentences on the cluster and the load; ``how`` replaces the load and the trials."""
+    manifest = run.manifest
     sentences = [] if manifest.status == "complete" else [f"{_progress(run)}."]
     if run.rows:
         first = run.rows[0]
@@ -297,10 +306,7 @@ def footnote(run: Run, how: str = "") -> str:
         )
     if manifest.custom:
         sentences.append(f"Workload: {workload(manifest)}.")
-    labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}
-    where = " ".join(f"{label}: {text}." for label, text in labeled.items() if text)
-    ack = f"Acknowledgment: {ack_meaning_in(manifest)}."
-    return "\n".join(line for line in (" ".join(sentences), ack, where) if line)
+    return " ".join(sentences)
 
 
 def differing(

@@ -12,7 +12,7 @@ from orchestration.commands.advise.facts import coverage_of, facts_of
 from orchestration.commands.advise.load import load_in_words
 from orchestration.commands.advise.next_command import NextRuns
 from orchestration.commands.advise.policy import option_with_same_cost
-from orchestration.commands.advise.reasons import INCONCLUSIVE, Reasons, evidence_in_words
+from orchestration.commands.advise.reasons import Reasons, evidence_in_words
 from orchestration.commands.advise.requirements import check_rate
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import (
@@ -89,7 +89,7 @@ def _load(option: Option, measured: Option, advice: Advice, next_runs: NextRuns)
         return LoadAnswer(answer=MET, text=f"Yes, {at_rate}.{_maximum(measured)}", rate=rate)
     # If the rate keeps k from being recommended, the headline states it.
     start = _WORDS[answer] if option.sustains == answer else f"{_WORDS[answer]}, {at_rate}"
-    text = f"{start}: {why.removeprefix(INCONCLUSIVE)}."
+    text = f"{start}: {why}."
     if answer == MISSED:
         text += _maximum(measured) or _reached(measured)
         if any(not each.k and each.sustains == MET for each in advice.options):

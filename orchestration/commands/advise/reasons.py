@@ -5,7 +5,7 @@ These clauses draw on the results of the runs. No answer depends on them.
 
 import math
 from collections.abc import Iterator
-from typing import Final, Literal, cast
+from typing import Literal, cast
 
 from msgspec.structs import replace
 
@@ -54,8 +54,6 @@ from orchestration.text import (
     shortened,
     span,
 )
-
-INCONCLUSIVE: Final = "inconclusive, because "
 
 
 def risk_without_quorum(k: Literal[0] | HiddenQuorum, *, is_tested: bool = False) -> str:
@@ -162,16 +160,16 @@ class Reasons:
         load, text = cast("Load", measured.load), load_in_words(measured, self._advice.workloads)
         if load.kept_up == "machine" and rate_per_s >= load.rate:
             return (
-                f"{INCONCLUSIVE}this machine's CPUs were overloaded at {text}; stop other "
+                f"this machine's CPUs were overloaded at {text}; stop other "
                 "programs, or run the application and its database on other machines"
             )
         if load.is_closed or rate_per_s != load.rate:
             did = "could not keep up with" if load.has_fallen_behind else "ran at"
             only = "only " if rate_per_s > load.rate else ""
             why = f"the sweep {did} {only}{text}"
-            return f"{INCONCLUSIVE}{why}; {self._next_runs.for_sweep_at(rate_per_s)}"
+            return f"{why}; {self._next_runs.for_sweep_at(rate_per_s)}"
         if load.kept_up == "doubtful":
-            return f"{INCONCLUSIVE}a backlog grew in the sweep; {self._next_runs.for_limit()}"
+            return f"a backlog grew in the sweep; {self._next_runs.for_limit()}"
         return self._next_runs.for_latency(measured.latency)
 
     def describe(self, quantity: str, evidence: Evidence) -> str:
@@ -184,7 +182,7 @@ class Reasons:
         quantity, measured, next_runs = requirement.quantity, self._measured, self._next_runs
         if quantity == RATE:
             sustained = measured.sustained
-            why = f"{INCONCLUSIVE}{sustained.why}" if sustained else "not measured"
+            why = sustained.why if sustained else "not measured"
             return "; ".join(filter(None, [why, next_runs.for_rate(measured.k, requirement.limit)]))
         if quantity in {APP_DOWNTIME, APP_ERRORS}:
             return "not measured on your cluster; drill this k with a locustfile (`-f`)"

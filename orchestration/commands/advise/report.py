@@ -20,6 +20,7 @@ from orchestration.commands.advise.policy import (
     surplus_candidates,
 )
 from orchestration.commands.advise.reasons import how_to_price_list
+from orchestration.commands.advise.requirements import about, users_rate
 from orchestration.commands.advise.summary import MET
 from orchestration.commands.advise.tables import cautions_of, label_of, tables
 from orchestration.config.limits import format_quorums
@@ -239,6 +240,7 @@ def _reasons(advice: Advice) -> list[str]:
 def _is_answered(why: str, option: Option, advice: Advice) -> bool:
     """Whether the answer on the application's load already gives this reason for the rate."""
     answers = advice.answers.get(option.engine)
-    if answers is None or not answers.load.why or advice.chosen:
+    rate = users_rate(option.engine, advice)
+    if answers is None or rate is None or advice.chosen:
         return False
-    return why.endswith(answers.load.why)
+    return why == about(rate, answers.load.why)

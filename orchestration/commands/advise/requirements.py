@@ -134,6 +134,18 @@ def check_requirements(
     )
 
 
+def users_rate(engine: str, advice: Advice) -> Threshold | None:
+    """With the user's own workload or a search, their rate is also a requirement."""
+    if not (rate := advice.rate_needed):
+        return None
+    unit = rate_unit_of(advice.workloads.get(engine))
+    return Threshold(RATE, ">=", rate, f"your {exact(rate)} {unit}")
+
+
+def about(requirement: Threshold, why: str) -> str:
+    return f"{literal(requirement.text)}: {why}"
+
+
 def check_rate(
     rate_per_s: float, option: Option, advice: Advice, coverage: Coverage, reasons: Reasons
 ) -> tuple[Answer, str]:
@@ -158,11 +170,8 @@ class _Checker:
         }
 
     def check_users_rate(self) -> _Check | None:
-        """With the user's own workload or a search, their rate is also a requirement."""
-        if not (rate := self._advice.rate_needed):
-            return None
-        unit = rate_unit_of(self._advice.workloads.get(self._option.engine))
-        return self.check(Threshold(RATE, ">=", rate, f"your {exact(rate)} {unit}"))
+        requirement = users_rate(self._option.engine, self._advice)
+        return self.check(requirement) if requirement else None
 
     def implied_checks(self) -> Iterator[_Check]:
         option = self._option
@@ -248,7 +257,7 @@ class _Checker:
 
     def check(self, requirement: Threshold) -> _Check:
         check = self.answer(requirement)
-        return _Check(check.answer, f"{literal(requirement.text)}: {check.why}")
+        return _Check(check.answer, about(requirement, check.why))
 
     def answer(self, requirement: Threshold) -> _Check:
         if requirement.is_of_trials and requirement.quantity != RATE:

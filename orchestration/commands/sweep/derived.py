@@ -21,11 +21,16 @@ def trials_run(run: Run) -> list[TrialRow]:
 
 def footnote(run: Run) -> str:
     """Return the conditions of a sweep."""
+    return wording.footnote(run, quick_load(run))
+
+
+def quick_load(run: Run) -> str:
+    """Describe the load and the trials of a quick sweep. Return "" for any other."""
     if not run.manifest.settings.is_quick or not run.rows:
-        return wording.footnote(run)
+        return ""
     first = run.rows[0]
     load = wording.load(first, wording.request_noun(run.manifest))
     trials = count(len(trials_run(run)), "trial")
     if first.duration_s:
         trials += f" of {exact(first.duration_s)} s"
-    return wording.footnote(run, f"Load: {load}, {trials} at k=0, from which other k are derived")
+    return f"Load: {load}, {trials} at k=0, from which other k are derived"

@@ -216,7 +216,7 @@ def method(run: Run) -> Terms:
 def limits(run: Run) -> Prose:
     manifest = run.manifest
     paragraphs = [
-        literal(derived.footnote(run).partition("\n")[0]),
+        literal(wording.what_was_measured(run, derived.quick_load(run))),
         f"{wording.network(run)} {wording.cores(manifest)}",
         manifest.pilot.describe() if manifest.pilot else "",
     ]
