@@ -24,6 +24,7 @@ class Cause(Enum):
     RUN_MISSING = auto()
     TOO_FEW_FAILOVERS = auto()
     REQUESTS_FAILED = auto()
+    SWEEP_INCONCLUSIVE = auto()
     COST_UNKNOWN = auto()
     NOT_RECOVERED = auto()
     LOSS_AFTER_FAILOVER = auto()
@@ -45,6 +46,7 @@ class Status(Enum):
     LIMIT_BREACHED = "a run breached a limit", "bad"
     QUORUM_UNKNOWN = "k unknown", "doubtful"
     COST_UNKNOWN = "cost inconclusive", "doubtful"
+    SWEEP_INCONCLUSIVE = "sweep inconclusive", "doubtful"
     UNPROTECTED_AFTERWARD = "a failover lowered k", "doubtful"
     REHEARSAL_INCONCLUSIVE = "rehearsal inconclusive", "doubtful"
     UNTESTED = "no failover tested", "doubtful"
@@ -93,6 +95,8 @@ def _find_gap(advice: Advice) -> Cause:
     facts = [facts_of(option, advice) for option in recommended]
     if any(each.has_new_failures for each in facts):
         return Cause.REQUESTS_FAILED
+    if any(each.is_sweep_inconclusive for each in facts):
+        return Cause.SWEEP_INCONCLUSIVE
     # Requirements say what the user needs to know. Without them, that includes what follows.
     if advice.conditions.requirements:
         return Cause.SUCCESS
@@ -154,6 +158,7 @@ def _doubts(option: Option, advice: Advice) -> set[Status]:
         Status.LIMIT_BREACHED: bool(facts.breached),
         Status.QUORUM_UNKNOWN: isinstance(option.quorum, HiddenQuorum),
         Status.COST_UNKNOWN: not facts.is_cost_known,
+        Status.SWEEP_INCONCLUSIVE: facts.is_sweep_inconclusive,
         Status.UNPROTECTED_AFTERWARD: facts.is_lowered_by_failover,
         Status.REHEARSAL_INCONCLUSIVE: bool(facts.inconclusive_rehearsals),
         Status.UNTESTED: not (option.is_tested or option.is_rehearsed),

@@ -15,7 +15,7 @@ from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.estimate.sentences import shortage
 from orchestration.config.thresholds import Threshold
 from orchestration.findings.figure import Figure
-from orchestration.findings.waiting import Doubt, doubt_about_wait
+from orchestration.findings.waiting import Doubt
 from orchestration.report.incidents import failure_in_words, often_failing
 
 # It takes 53 failovers of each type without data loss; 10 bound its probability at only 26%.
@@ -82,6 +82,7 @@ class Facts(NamedTuple):
     is_lowered_by_failover: bool
     has_lost_after_failover: bool
     has_skipped_loss: bool
+    is_sweep_inconclusive: bool
     is_recovered: bool
     is_recovered_at_k: bool
     failed_rehearsals: set[int]
@@ -97,7 +98,7 @@ def coverage_of(subject: Subject) -> Coverage:
     return Coverage(
         has_chaos=bool(subject.chaos),
         has_only_drills=(bool(subject.drills) and not subject.cost) or (has_only_k0 and has_lost),
-        doubt=doubt_about_wait(subject.sweep.rows) if subject.sweep else None,
+        doubt=subject.outcome.doubt_about_wait if subject.outcome else None,
     )
 
 
@@ -136,6 +137,7 @@ def facts_of(option: Option, advice: Advice) -> Facts:
         is_lowered_by_failover=any(drill.lowers_k for drill in option.drills),
         has_lost_after_failover=any(drill.lost_at_lower_k for drill in option.drills),
         has_skipped_loss=option.engine in advice.skipped_losses,
+        is_sweep_inconclusive=option.engine in advice.inconclusive_sweeps,
         is_recovered=_is_recovered(option.engine, advice),
         is_recovered_at_k=all(drill.is_recovered for drill in option.drills),
         failed_rehearsals={run.k for run in unpassed if run.has_failed},

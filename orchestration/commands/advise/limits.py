@@ -14,8 +14,8 @@ from orchestration.commands.drill.sentences import measured_value
 from orchestration.commands.saturate.results import SearchRun, summarise
 from orchestration.config.limits import format_quorums
 from orchestration.config.thresholds import Threshold
-from orchestration.findings.configurations import Configuration, configurations_of
-from orchestration.findings.threshold_results import evaluate, evaluate_all, finding
+from orchestration.findings.configurations import Configuration
+from orchestration.findings.threshold_results import evaluate, finding
 from orchestration.report.markup import code, literal
 from orchestration.runs.records import Run
 
@@ -70,11 +70,11 @@ class Breach(NamedTuple):
 
 def breaches(subject: Subject) -> Iterator[Breach]:
     """Those of rehearsals count as failures, and are in ``rehearsals.py``."""
-    if (sweep := subject.sweep) and (texts := sweep.manifest.settings.thresholds):
-        configurations = configurations_of(sweep.rows, sweep.manifest.ack)
-        for result in evaluate_all(texts, configurations, sweep.rows):
+    if outcome := subject.outcome:
+        for result in outcome.sweep.thresholds:
             if quorums := [check.k for check in result.checks if check.status == "breached"]:
-                yield Breach(sweep.manifest.run, result.text, {*quorums}, finding(result))
+                name = outcome.sweep.run.manifest.run
+                yield Breach(name, result.text, {*quorums}, finding(result))
     if search := subject.search:
         results = summarise(search).results
         if quorums := [each.k for each in results if each.found == "none" or each.breach]:

@@ -109,6 +109,11 @@ def memo_text(page: Document) -> str:
 
 def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from map(Caution, advice.warnings)
+    for option in advice.recommended_options:
+        if sweep := advice.inconclusive_sweeps.get(option.engine):
+            yield Caution(
+                f"The result of {literal(sweep.run)} is {sweep.badge}.", "See its report."
+            )
     for option in advice.refuted_options:
         causes = runbook_of(policy_of(option, advice)).loss_causes
         yield Caution(causes or f"k={option.k} did not keep its guarantee.", drills.LEAVE_OUT)

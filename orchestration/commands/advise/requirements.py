@@ -300,7 +300,7 @@ class _Checker:
             return None
         if load.sustains(requirement.limit) and requirement.is_met_by(load.rate):
             for tested in self._facts.tested_for(requirement):  # failed requests lower the rate
-                if (swept := self._compare_swept(requirement, tested)).answer == MISSED:
+                if (swept := self._compare_swept(requirement, tested)).answer != MET:
                     return swept
             return _Check(MET)
         return _Check(UNKNOWN, self._reasons.how_to_test_rate(requirement.limit))
@@ -317,6 +317,8 @@ class _Checker:
             return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))
         if not self._facts.is_above_load or check.answer == MISSED:
             return check
+        if tested.figure and tested.figure.check(requirement.is_met_by) != "passed":
+            return check  # a search cannot overrule the sweep
         if tested.loaded and tested.loaded.check(requirement.is_met_by) == "passed":
             return _Check(MET)
         return _Check(UNKNOWN, self._reasons.how_to_test_rate(rate))

@@ -48,6 +48,7 @@ from orchestration.commands.advise.summary import (
     Advice,
     Conditions,
     Estimated,
+    InconclusiveSweep,
     Option,
     OwnWorkload,
     Sustained,
@@ -61,7 +62,8 @@ from orchestration.commands.saturate.results import (
     rate_in_words,
     summarise,
 )
-from orchestration.commands.sweep.costs import main_configuration, reported_configurations
+from orchestration.commands.sweep.cautions import badge
+from orchestration.commands.sweep.costs import as_reported, main_configuration
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.runbook import runbook_of
@@ -288,6 +290,11 @@ class _Advisor:
         advice, engine = self._advice, self._subject.engine
         advice.settings[engine] = [*manifest.cluster.assignments]
         advice.requests[engine] = self._request
+        outcome, needs_cost = self._subject.outcome, not advice.conditions.requirements
+        if outcome and self._latencies and outcome.is_inconclusive(needs_cost=needs_cost):
+            advice.inconclusive_sweeps[engine] = InconclusiveSweep(
+                manifest.run, badge(outcome).text
+            )
         if manifest.cluster.has_delays:
             advice.simulated.append(engine)
         delays = {link.delay_ms for link in manifest.cluster.link_per_follower}
@@ -419,9 +426,9 @@ def _fits(ack: str, common: str) -> bool:
 
 
 def _latencies(subject: Subject, ack: str) -> dict[int, Configuration]:
-    if subject.sweep is None:
+    if subject.outcome is None:
         return {}
-    configurations = reported_configurations(subject.sweep)
+    configurations = as_reported(subject.outcome.sweep.run, subject.outcome.sweep.measured)
     return {result.k: result for result in configurations if _fits(result.ack, ack)}
 
 

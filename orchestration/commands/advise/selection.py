@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -35,6 +35,7 @@ from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
+from orchestration.commands.sweep.outcome import Outcome, outcome_of
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Relation
@@ -112,6 +113,11 @@ class Subject:
     @property
     def sweep(self) -> Run | None:
         return self.cost if isinstance(self.cost, Run) else None
+
+    @cached_property
+    def outcome(self) -> Outcome | None:
+        """That of the sweep."""
+        return outcome_of(self.sweep) if self.sweep else None
 
     @property
     def application(self) -> CustomWorkload | None:

@@ -161,6 +161,12 @@ class Outcome(NamedTuple):
             return "no-wait"
         return "noisy" if self.has(Status.UNCLEAR_WAIT) else None
 
+    def is_inconclusive(self, *, needs_cost: bool) -> bool:
+        """Whether the sweep as a whole supports no conclusion. Noise hides only the cost of k."""
+        if self.verdict != "valid" or self.doubt_about_wait or self.has(Status.TOO_FEW_REQUESTS):
+            return True
+        return needs_cost and self.has(Status.NOISY)
+
     def cause(self, *, is_strict: bool = False) -> Cause:
         thresholds = result_of(self.sweep.thresholds)
         if self.verdict == "violated":

@@ -26,8 +26,7 @@ from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.drill.verdict import judge
-from orchestration.commands.sweep.costs import reported_configurations
-from orchestration.findings.waiting import doubt_about_wait
+from orchestration.commands.sweep.outcome import outcome_of
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.folders import POSTGRES, URL, Reports
 from tests.orchestration.commands.advise.joined import headline_of
@@ -109,11 +108,9 @@ def templates():
 @pytest.fixture(autouse=True, scope="module")
 def _summarize_the_sweep_once():
     """Every example has the same sweep, whose statistics take most of the time of its advice."""
-    sweep = templates()[0]
-    configurations, doubt = reported_configurations(sweep), doubt_about_wait(sweep.rows)
+    outcome = outcome_of(templates()[0])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(f"{ADVISE}.results.reported_configurations", lambda _: configurations)
-        patch.setattr(f"{ADVISE}.facts.doubt_about_wait", lambda _: doubt)
+        patch.setattr(f"{ADVISE}.selection.outcome_of", lambda _: outcome)
         yield
 
 
