@@ -22,6 +22,7 @@ class Cause(Enum):
     NONE_QUALIFIES = auto()
     BREACH_IN_REHEARSAL = auto()
     RUN_MISSING = auto()
+    UNDECIDED_IN_REHEARSAL = auto()
     TOO_FEW_FAILOVERS = auto()
     REQUESTS_FAILED = auto()
     SWEEP_INCONCLUSIVE = auto()
@@ -84,6 +85,8 @@ def _find_cause(advice: Advice) -> Cause:
         return Cause.BREACH_IN_REHEARSAL
     if not recommended:
         return Cause.RUN_MISSING
+    if conditions.undecided_in_rehearsal:
+        return Cause.UNDECIDED_IN_REHEARSAL
     if not advice.chosen:
         return Cause.TOO_FEW_FAILOVERS
     return _find_gap(advice)

@@ -40,6 +40,9 @@ def headline(advice: Advice, decision: Decision) -> str:
             sentences.append(_as_it_is(option.hidden, option, advice) + _bad_news(option, advice))
     if breached := advice.conditions.breached_in_rehearsal:
         sentences.append(f"The application did not meet {series(map(code, breached))}.")
+    if undecided := advice.conditions.undecided_in_rehearsal:
+        limits = series(map(code, undecided))
+        sentences.append(f"The rehearsal did not show that the application meets {limits}.")
     return " ".join(filter(None, sentences))
 
 

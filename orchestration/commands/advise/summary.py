@@ -47,6 +47,7 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
             otherwise replace that default.
         of_scenario: the requirements that come from a scenario, and mean what they do in its sweep.
         breached_in_rehearsal: the scenario's other limits that a rehearsal above k=0 did not meet.
+        undecided_in_rehearsal: those that it neither met nor missed.
     """
 
     failures_per_year: float
@@ -55,6 +56,7 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
     needs_protection: bool = False
     of_scenario: tuple[str, ...] = ()
     breached_in_rehearsal: tuple[str, ...] = ()
+    undecided_in_rehearsal: tuple[str, ...] = ()
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from orchestration.commands.advise.cost import Cost
-    from orchestration.commands.advise.summary import Advice, Option, Sustained
+    from orchestration.commands.advise.summary import Advice, Answer, Option, Sustained
     from orchestration.report.document import Tone
 
 
@@ -137,11 +137,18 @@ def _evidence(advice: Advice) -> Table:
         heading = _chaos_heading(f"failovers with{space}data loss", advice)
         columns.append(Column(heading, [*map(losing_failovers, options)]))
     if advice.conditions.requirements or advice.rate_needed:
-        answers = [ANSWERS[option.answer] for option in options]
+        answers = [ANSWERS[_with_rehearsed_limits(option, advice)] for option in options]
         columns.append(words(f"meets{space}requirements", answers, tones=TONES, rank=1))
     else:
         columns.append(_assessments(options))
     return Table(columns=_by_quorum(advice, columns), caption=caption, look="main")
+
+
+def _with_rehearsed_limits(option: Option, advice: Advice) -> Answer:
+    """A limit that the application did not pass rules out no k, but no k is known to meet it."""
+    conditions = advice.conditions
+    is_open = conditions.breached_in_rehearsal or conditions.undecided_in_rehearsal
+    return UNKNOWN if is_open and option.answer == MET else option.answer
 
 
 def _failovers(advice: Advice) -> Table:
