@@ -1,5 +1,8 @@
 """Words the decision as the memo's headline; pure."""
 
+from collections.abc import Mapping
+from typing import Final
+
 from msgspec.structs import replace
 
 from orchestration.commands.advise.decision import (
@@ -22,6 +25,17 @@ from orchestration.engines.interface.unknown import (
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import exact, series
+
+# With these causes of exit code 2, the headline still recommends a k.
+WHY_INCONCLUSIVE: Final[Mapping[Cause, str]] = {
+    Cause.UNDECIDED_IN_REHEARSAL: "a rehearsal left a limit of the scenario undecided",
+    Cause.TOO_FEW_FAILOVERS: "too few failovers were tested at that k",
+    Cause.REQUESTS_FAILED: "requests failed at that k, but not at the smallest",
+    Cause.SWEEP_INCONCLUSIVE: "the sweep has no clear result",
+    Cause.COST_UNKNOWN: "the cost of that k is not known",
+    Cause.NOT_RECOVERED: "the database or the application did not recover in a drill at that k",
+    Cause.LOSS_AFTER_FAILOVER: "a failover in a drill lowered k, and a later one lost writes",
+}
 
 
 def headline(advice: Advice, decision: Decision) -> str:
