@@ -21,7 +21,7 @@ def rehearsed_faults(runs: Sequence[RehearsalSummary]) -> Iterator[RehearsedFaul
     seen = set()
     for run in runs:
         for result in run.faults:
-            if result.fault in seen and not result.lost:
+            if (result.fault in seen or result.is_undecided) and not result.lost:
                 continue
             seen.add(result.fault)
             yield RehearsedFault(
@@ -51,6 +51,11 @@ def is_failure(result: FaultResult, k: int) -> bool:
         or bool(result.lost and k)
         or any(test.result == "breached" for test in result.requirements)
     )
+
+
+def has_answer(result: FaultResult, k: int) -> bool:
+    """Whether the application passed or failed."""
+    return is_failure(result, k) or not _is_inconclusive(result)
 
 
 def _is_inconclusive(result: FaultResult) -> bool:

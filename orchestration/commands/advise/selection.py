@@ -22,6 +22,7 @@ from orchestration.commands.advise.joining import (
     why_other_workload,
 )
 from orchestration.commands.advise.load import deciding_sweep, is_users_own
+from orchestration.commands.advise.rehearsals import has_answer
 from orchestration.commands.advise.stored import (
     AnyRun,
     CostRun,
@@ -32,7 +33,7 @@ from orchestration.commands.advise.stored import (
 )
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
-from orchestration.commands.rehearsal.summary import RehearsalSummary
+from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
 from orchestration.commands.sweep.outcome import Outcome, outcome_of
@@ -77,6 +78,7 @@ _NO_STAND_IN: Final = Obstacle(
 )
 _OUTDATED: Final = Obstacle(Why.OUTRANKED, "the service's replication has changed since")
 _OUTWEIGHED: Final = Obstacle(Why.OUTRANKED, "an older run lost data, or has more failovers")
+_NO_FAULT: Final = Obstacle(Why.UNUSABLE, "no fault was completed")
 _ONLY_ONE_COST: Final = "Pass only one sweep or estimate per engine."
 SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
 
@@ -88,10 +90,10 @@ class Subject:
     Attributes:
         cost: the sweep or the estimate.
         chaos: each has only the outcomes that are used, so that no two have the same k.
-        rehearsals: likewise, each has only the faults that no newer one has decided at its k.
-        standing_rehearsals: every rehearsal, used or not, without the faults that a newer one has
-            decided at the same k and with the same locustfile. The memo reports their bad news.
-        own_rehearsals: those of them that ran the memo's application. Only they can support a k.
+        standing_rehearsals: every rehearsal, used or not, without the results that newer ones have
+            replaced. The memo reports their bad news.
+        rehearsals: those of them that are used.
+        own_rehearsals: those of these that ran the memo's application. Only they can support a k.
         history: every run on the existing cluster, used or not.
         unused_estimate: the engine's newest estimate, if a sweep gives the cost.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
@@ -428,7 +430,7 @@ def _why_other_chaos(run: ChaosSummary, origin: Origin, subject: Subject) -> Obs
         return obstacle
     if run.cluster.attached and (obstacle := _why_elsewhere(origin, subject.history)):
         return obstacle
-    return None if run.outcomes else Obstacle(Why.UNUSABLE, "no fault was completed")
+    return None if run.outcomes else _NO_FAULT
 
 
 def _add_outcomes(runs: _Runs, path: Path, run: ChaosSummary, subject: Subject) -> None:
@@ -472,51 +474,46 @@ def _bad_news(outcome: QuorumOutcome) -> tuple[bool, ...]:
 
 
 def _choose_rehearsals(runs: _Runs, subject: Subject) -> None:
-    """A newer result replaces an older one, which is usually from before a fix."""
+    """Use the results that still stand, if the sweep or a drill had the same locustfile."""
     rehearsals = runs.of(subject.engine, RehearsalSummary)
+    newer: list[RehearsalSummary] = []
     for path, run in rehearsals.items():
-        decided = {
-            result.fault
-            for newer in subject.rehearsals
-            if newer.k == run.k
-            for result in newer.faults
-        }
-        faults = [
-            result
-            for result in run.faults
-            if result.lost or not (result.is_undecided or result.fault in decided)
-        ]
+        standing = replace(run, faults=_standing_results(run, newer))
+        newer.append(run)
+        subject.standing_rehearsals.append(standing)
         obstacle = _why_other_application(run, subject)
-        if obstacle is None and not faults:
-            obstacle = SUPERSEDED if decided else Obstacle(Why.UNUSABLE, "it is inconclusive")
-        if runs.admit(path, obstacle):
-            subject.rehearsals.append(replace(run, faults=faults))
-    subject.standing_rehearsals = _standing([*rehearsals.values()])
-    subject.own_rehearsals = [
-        run for run in subject.standing_rehearsals if _is_own(run, subject, is_named=runs.is_named)
-    ]
+        if obstacle is None and not _has_results(standing):
+            obstacle = SUPERSEDED if _has_results(run) else _NO_FAULT
+        if not runs.admit(path, obstacle):
+            continue
+        subject.rehearsals.append(standing)
+        if _is_own(run, subject, is_named=runs.is_named):
+            subject.own_rehearsals.append(standing)
 
 
-def _standing(newest_first: Sequence[RehearsalSummary]) -> list[RehearsalSummary]:
-    """No repetition excuses the database's loss of a write."""
-    standing = []
-    for index, run in enumerate(newest_first):
-        repeated = {
-            result.fault
-            for newer in newest_first[:index]
-            if newer.k == run.k and _is_same_locustfile(newer.workload, run.workload)
-            for result in newer.faults
-            if not result.is_undecided
-        }
-        faults = [result for result in run.faults if result.lost or result.fault not in repeated]
-        standing.append(replace(run, faults=faults))
-    return standing
+def _has_results(run: RehearsalSummary) -> bool:
+    return any(result.outcome != "not-tested" for result in run.faults)
+
+
+def _standing_results(
+    run: RehearsalSummary, newer: Sequence[RehearsalSummary]
+) -> list[FaultResult]:
+    """A newer pass or failure of the same fault, k, locustfile and ``--app`` replaces a result.
+
+    An inconclusive result replaces none, and nothing replaces the database's loss of a write.
+    """
+    replaced = set()
+    for other in newer:
+        is_same_application = other.app == run.app and _is_same_file(other.workload, run.workload)
+        if other.k == run.k and is_same_application:
+            replaced |= {result.fault for result in other.faults if has_answer(result, other.k)}
+    return [result for result in run.faults if result.lost or result.fault not in replaced]
 
 
 def _why_other_application(run: RehearsalSummary, subject: Subject) -> Obstacle | None:
     workloads = [drill.manifest.plan.workload for drill in subject.drills]
     workloads.append(subject.sweep.manifest.custom if subject.sweep else subject.application)
-    if any(_is_same_locustfile(workload, run.workload) for workload in filter(None, workloads)):
+    if any(_is_same_file(workload, run.workload) for workload in filter(None, workloads)):
         return None
     return Obstacle(Why.OTHER_CLUSTER, "neither the sweep nor a drill used its locustfile")
 
@@ -525,14 +522,14 @@ def _is_own(run: RehearsalSummary, subject: Subject, *, is_named: bool) -> bool:
     """Whether a rehearsal ran the application whose cost the memo states, if it states one."""
     measured = subject.application
     if measured is None:
-        return is_named or not _why_other_application(run, subject)
-    has_same_file = _is_same_locustfile(measured, run.workload)
+        return True
+    has_same_file = _is_same_file(measured, run.workload)
     if not measured.app:
         return has_same_file
     return measured.app == run.app and (has_same_file or is_named)
 
 
-def _is_same_locustfile(first: CustomWorkload, second: CustomWorkload) -> bool:
+def _is_same_file(first: CustomWorkload, second: CustomWorkload) -> bool:
     return first.path == second.path or first.digest == second.digest
 
 
