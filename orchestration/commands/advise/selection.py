@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cached_property, partial
+from os.path import normpath
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -39,6 +40,7 @@ from orchestration.commands.sweep import results as sweep_results
 from orchestration.commands.sweep.outcome import Outcome, outcome_of
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
+from orchestration.config.request import SweepRequest
 from orchestration.engines.interface.identity import Relation
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -79,6 +81,7 @@ _NO_STAND_IN: Final = Obstacle(
 _OUTDATED: Final = Obstacle(Why.OUTRANKED, "the service's replication has changed since")
 _OUTWEIGHED: Final = Obstacle(Why.OUTRANKED, "an older run lost data, or has more failovers")
 _NO_FAULT: Final = Obstacle(Why.UNUSABLE, "no fault was completed")
+_NOT_OF_SCENARIO: Final = Obstacle(Why.UNUSABLE, "it is not a sweep of the scenario")
 _ONLY_ONE_COST: Final = "Pass only one sweep or estimate per engine."
 SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
 
@@ -143,11 +146,15 @@ class Selection(NamedTuple):
 
 
 def select(
-    newest_first: Mapping[Path, AnyRun], *, is_named: bool, rate_per_s: float | None = None
+    newest_first: Mapping[Path, AnyRun],
+    *,
+    is_named: bool,
+    rate_per_s: float | None = None,
+    scenario: SweepRequest | None = None,
 ) -> Selection:
     """Raises `UsageError` if a run that the user has named cannot be used."""
     runs = _Runs(newest_first, is_named=is_named)
-    subjects = _choose_subjects(runs)
+    subjects = _choose_subjects(runs, scenario)
     for subject in subjects:
         _choose_runs(runs, subject, rate_per_s)
     return Selection(subjects, runs.skipped)
@@ -176,10 +183,14 @@ class _Runs:
         runs = self.of(engine, *kinds)
         return {path: run for path, run in runs.items() if path not in self.skipped}
 
-    def costs(self, engine: str) -> dict[Path, CostRun]:
-        """Return the sweeps and estimates that have not been skipped."""
-        runs: dict[Path, AnyRun] = self.remaining(engine, Run, EstimateRun)
-        return {path: run for path, run in runs.items() if isinstance(run, CostRun)}
+    def costs(self, engine: str | None = None) -> dict[Path, CostRun]:
+        """Return the sweeps and estimates that have not been skipped, of one engine or of all."""
+        return {
+            path: run
+            for path, run in self.all.items()
+            if isinstance(run, CostRun) and path not in self.skipped
+            if engine in {None, self.origins[path].engine}
+        }
 
     def history_of(self, path: Path) -> list[Origin]:
         """Return every run on the cluster of this one, or nothing if that is a local cluster."""
@@ -203,12 +214,16 @@ class _Runs:
 # --- Step 1: the subject --------------------------------------------------------------------------
 
 
-def _choose_subjects(runs: _Runs) -> list[Subject]:
+def _choose_subjects(runs: _Runs, scenario: SweepRequest | None) -> list[Subject]:
     """Return the clusters that the memo is about: at most one per engine."""
+    for path, run in runs.costs().items():
+        runs.admit(path, _why_no_writes(run) or _why_incomplete(run))
+    if scenario and not runs.is_named:
+        _skip_other_scenarios(runs, scenario)
     engines = dict.fromkeys(origin.engine for origin in reversed(runs.origins.values()))
     subjects = [_cluster_of(engine, runs) for engine in engines]
     if not runs.is_named:
-        subjects = _preferred(subjects, runs)
+        subjects = _preferred(subjects, runs, scenario)
     advised = {subject.engine for subject in subjects}
     for path, origin in runs.origins.items():
         if advised and origin.engine not in advised:
@@ -216,13 +231,32 @@ def _choose_subjects(runs: _Runs) -> list[Subject]:
     return subjects
 
 
+def _skip_other_scenarios(runs: _Runs, scenario: SweepRequest) -> None:
+    """A sweep of the scenario decides the subject. Without one, its locustfile still must match."""
+    costs = runs.costs()
+    others = [path for path, run in costs.items() if not _is_sweep_of(scenario, run)]
+    is_swept = len(others) < len(costs)
+    for path in others:
+        if is_swept or (scenario.custom.locustfile and isinstance(costs[path], Run)):
+            runs.admit(path, _NOT_OF_SCENARIO)
+
+
+def _is_sweep_of(scenario: SweepRequest, run: CostRun) -> bool:
+    if not isinstance(run, Run):
+        return False
+    # The name still matches after the runs have been copied to another checkout.
+    has_name = run.manifest.run.partition("/")[0] == scenario.name
+    locustfile, custom = scenario.custom.locustfile, run.manifest.custom
+    if locustfile is None:
+        return has_name
+    return custom is not None and (has_name or normpath(custom.path) == normpath(locustfile))
+
+
 def _cluster_of(engine: str, runs: _Runs) -> Subject:
     """Return the cluster whose cost was measured last; an existing one goes before a local one.
 
     A local sweep stands in for an existing cluster of its size, if that has drills.
     """
-    for path, run in runs.costs(engine).items():
-        runs.admit(path, _why_no_writes(run) or _why_incomplete(run))
     subject = Subject(engine)
     if costs := runs.costs(engine):
         existing = [path for path in costs if runs.origins[path].url]
@@ -241,11 +275,18 @@ def _drilled_cluster(subject: Subject, runs: _Runs) -> list[Origin]:
     return []
 
 
-def _preferred(subjects: Sequence[Subject], runs: _Runs) -> list[Subject]:
-    """Return the existing clusters with a cost, or else whatever the user ran last."""
+def _preferred(
+    subjects: Sequence[Subject], runs: _Runs, scenario: SweepRequest | None
+) -> list[Subject]:
+    """Return the existing clusters with a cost, or else all local ones.
+
+    Instead of the local ones, return the cluster of a drill that is newer than all their sweeps.
+    """
     with_cost = [subject for subject in subjects if subject.cost]
     if existing := [subject for subject in with_cost if subject.history]:
         return existing
+    if scenario and any(_is_sweep_of(scenario, run) for run in runs.costs().values()):
+        return with_cost
     for path, run in runs.all.items():
         if any(run is subject.cost for subject in with_cost):
             break
