@@ -48,8 +48,10 @@ from orchestration.engines.interface.unknown import (
 from orchestration.errors import UsageError
 from orchestration.findings.configurations import valid_among
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Run
 from orchestration.text import count
+from orchestration.trials.local_target import is_on_this_machine
 
 # Runs of the first version have no workload, and only wrote.
 WRITES_ONLY: Final = {"", "writes"}
@@ -82,6 +84,9 @@ _OUTDATED: Final = Obstacle(Why.OUTRANKED, "the service's replication has change
 _OUTWEIGHED: Final = Obstacle(Why.OUTRANKED, "an older run lost data, or has more failovers")
 _NO_FAULT: Final = Obstacle(Why.UNUSABLE, "no fault was completed")
 _NOT_OF_SCENARIO: Final = Obstacle(Why.UNUSABLE, "it is not a sweep of the scenario")
+_EARLIER_PRACTICE: Final = Obstacle(
+    Why.OTHER_CLUSTER, "it ran on the built-in store on this machine, and local runs are newer"
+)
 _ONLY_ONE_COST: Final = "Pass only one sweep or estimate per engine."
 SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
 
@@ -220,6 +225,8 @@ def _choose_subjects(runs: _Runs, scenario: SweepRequest | None) -> list[Subject
         runs.admit(path, _why_no_writes(run) or _why_incomplete(run))
     if scenario and not runs.is_named:
         _skip_other_scenarios(runs, scenario)
+    if not runs.is_named:
+        _skip_earlier_practice(runs)
     engines = dict.fromkeys(origin.engine for origin in reversed(runs.origins.values()))
     subjects = [_cluster_of(engine, runs) for engine in engines]
     if not runs.is_named:
@@ -250,6 +257,20 @@ def _is_sweep_of(scenario: SweepRequest, run: CostRun) -> bool:
     if locustfile is None:
         return has_name
     return custom is not None and (has_name or normpath(custom.path) == normpath(locustfile))
+
+
+def _skip_earlier_practice(runs: _Runs) -> None:
+    """Skip the runs on a built-in store on loopback that are older than a usable local run."""
+    swept_locally = {
+        runs.origins[path].engine for path in runs.costs() if not runs.origins[path].url
+    }
+    is_older = False
+    for path, origin in runs.origins.items():
+        if not origin.url and origin.engine in swept_locally and path not in runs.skipped:
+            is_older = True
+        is_practice = recorded_engine(origin.engine).is_for_practice
+        if is_older and is_practice and is_on_this_machine(origin.url):
+            runs.admit(path, _EARLIER_PRACTICE)
 
 
 def _cluster_of(engine: str, runs: _Runs) -> Subject:

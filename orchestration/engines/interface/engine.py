@@ -186,6 +186,8 @@ class Engine:
         has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
         serves_http_users: whether Locust's HTTP users can load its leader directly. The replica
             check must then read all of its data.
+        is_for_practice: whether an existing cluster on this machine is only for trying things out,
+            so that advice prefers newer local runs to it.
         read_only_remedy: a sentence on how a pool leaves a follower, for a rehearsal's diagnosis.
         dead_host_settings: what lets a client notice a dead host, likewise.
         without_fallback: the ``settings`` with which commits wait for the quorum however long.
@@ -295,6 +297,7 @@ class Engine:
     how_to_set_ack: str = ""
     other_secret_variables: tuple[str, ...] = ()
     client_variables: tuple[str, ...] = ()
+    is_for_practice: bool = False
 
     @property
     def display_name(self) -> str:

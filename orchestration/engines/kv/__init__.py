@@ -103,6 +103,7 @@ KV: Final = BuiltInStore(
         ),
     ),
     serves_http_users=True,
+    is_for_practice=True,
     delays_own_links=True,
     discovers_followers=True,
     promotion_note=(
