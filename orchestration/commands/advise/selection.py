@@ -36,8 +36,7 @@ from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
 from orchestration.commands.saturate.results import SearchRun
-from orchestration.commands.sweep import results as sweep_results
-from orchestration.commands.sweep.outcome import Outcome, outcome_of
+from orchestration.commands.sweep.outcome import Outcome, Status, outcome_of
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.config.request import SweepRequest
@@ -46,7 +45,6 @@ from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
 from orchestration.errors import UsageError
-from orchestration.findings.configurations import valid_among
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import Run
@@ -374,18 +372,30 @@ def _quality(run: CostRun, deciding: Run | None) -> _Quality:
         return _Quality(
             decides_rate=False, has_every_cost=is_useful, realism=1 if is_useful else -1
         )
-    summary = sweep_results.summarise(run)
-    costs = [
-        # An overload is a clear result too, which no quieter sweep may hide.
-        "p50" in valid_among(configuration.added_ms) or configuration.kept_up in {"no", "doubtful"}
-        for configuration in summary.configurations
-        if configuration.k > summary.configurations[0].k
-    ]
     return _Quality(
         decides_rate=run is deciding,
-        has_every_cost=bool(costs) and all(costs) and not summary.doubt,
+        has_every_cost=_gives_answer(outcome_of(run)),
         realism=2 if is_users_own(run) else 0,
     )
+
+
+def _gives_answer(outcome: Outcome) -> bool:
+    """Whether a sweep shows what each k costs, even with a mark.
+
+    An overload and replicas that differ are answers too, which no quieter sweep may hide.
+    """
+    if outcome.has(Status.REPLICAS_DIFFER):
+        return True
+    if outcome.has(Status.FOLLOWER_MISSING, Status.TOO_FEW_REQUESTS, Status.NOISY):
+        return False
+    sweep, behind = outcome.sweep, outcome.at(Status.OVERLOAD, Status.BACKLOG)
+    statistic = "mean" if sweep.request else "p50"  # which the memo states
+    compared = [each for each in sweep.configurations if each is not sweep.baseline_of(each)]
+    for configuration in compared:
+        added = sweep.result_at(configuration).added_ms.get(statistic)
+        if configuration not in behind and not (added and added.is_conclusive):
+            return False
+    return bool(compared) and not outcome.doubt_about_wait
 
 
 def _why_outranked(
