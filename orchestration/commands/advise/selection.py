@@ -10,7 +10,13 @@ from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from orchestration.commands.advise.history import history_of, is_outdated, origins_of, relation_to
+from orchestration.commands.advise.history import (
+    history_of,
+    is_outdated,
+    is_told_by,
+    origins_of,
+    relation_to,
+)
 from orchestration.commands.advise.joining import (
     MUST_MATCH,
     RunClusters,
@@ -101,6 +107,7 @@ class Subject:
         rehearsals: those of them that are used.
         own_rehearsals: those of these that ran the memo's application. Only they can support a k.
         history: every run on the existing cluster, used or not.
+        witnesses: the runs of that history that are used only for what they saw of the cluster.
         unused_estimate: the engine's newest estimate, if a sweep gives the cost.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
     """
@@ -114,6 +121,7 @@ class Subject:
     standing_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     own_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     history: list[Origin] = field(default_factory=list)
+    witnesses: list[Origin] = field(default_factory=list)
     unused_estimate: EstimateRun | None = None
     warnings: list[str] = field(default_factory=list)
     skipped_losses: list[str] = field(default_factory=list)
@@ -326,6 +334,7 @@ def _choose_runs(runs: _Runs, subject: Subject, rate_per_s: float | None) -> Non
     _choose_chaos(runs, subject)
     _choose_rehearsals(runs, subject)
     _report_skipped_losses(runs, subject)
+    _keep_witnesses(runs, subject)
 
 
 def _choose_cost(runs: _Runs, subject: Subject, rate_per_s: float | None) -> None:
@@ -625,6 +634,20 @@ def _report_skipped_losses(runs: _Runs, subject: Subject) -> None:
                 f"{where.get(path, '')}, but was skipped, because {literal(obstacle.clause)}. "
                 "If it applies, pass its folder together with those of the other runs."
             )
+
+
+def _keep_witnesses(runs: _Runs, subject: Subject) -> None:
+    """Do not skip the cluster's other runs if only they know today's k, or link two addresses."""
+    unused = {
+        path: origin
+        for path, origin in runs.origins.items()
+        if origin in subject.history and path in runs.skipped
+    }
+    used = [origin for origin in subject.history if origin not in unused.values()]
+    if used and unused and not is_told_by(used, subject.history):
+        subject.witnesses = [*unused.values()]
+        for path in unused:
+            del runs.skipped[path]
 
 
 # --- Obstacles that several kinds of run can have -------------------------------------------------
