@@ -1,4 +1,19 @@
-"""Chooses the subject of the memo, and then its runs; pure."""
+"""Chooses the subject of the memo, and then its runs; pure.
+
+A cluster is *local* if Quorumeter started it for the run, and *existing* if the run was given its
+address. Sweeps and estimates give the *cost* of k. An incomplete sweep is never chosen.
+
+1. `_choose_subjects`: **the subject** is one cluster per engine. Named folders decide it, or else
+   the sweeps of the scenario. Otherwise it is the cluster whose cost was measured last, and
+   existing clusters go before local ones. A built-in store on loopback does not go before newer
+   local runs.
+2. `_choose_runs`: **its runs** are one sweep or estimate, all drills, one search, one chaos outcome
+   per k, and the rehearsals' results that still stand. Local runs can stand in for an existing
+   cluster of the same size.
+
+Any other run is skipped, and changes neither the recommendation, nor the answers, nor the exit
+code. A run that the user has named is used in spite of its `Obstacle`, or refused with an error.
+"""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
