@@ -124,7 +124,10 @@ def _marks(
             yield Caution("Other programs used much of the CPU time.")
         yield from warnings
         # The main result needs no remedy then, so the report does not end with a command.
-        if not summary.advice and any(each.status != "invalid" for each in doubtful):
+        curable = [
+            each for each in doubtful if each.status != "invalid" and not often_failing(each)
+        ]
+        if curable and not summary.advice:
             yield Caution(suggest(run, configurations).as_sentences(), mark="Note:")
     else:
         yield from dict.fromkeys(

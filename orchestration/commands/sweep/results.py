@@ -149,9 +149,8 @@ def _next_step(outcome: Outcome) -> Suggestion:
         return suggest(sweep.run, sweep.configurations)
     if main is None or sweep.are_thresholds_decided or outcome.doubt_about_wait:
         return Suggestion()
-    result = sweep.result_at(main)
-    figure = result.shown_cost_ms or result.shown_ms.get("mean")
-    if figure is None or figure.is_valid or costs.shows_cost(result):
+    figure = main.shown_cost_ms or main.shown_ms.get("mean")
+    if figure is None or figure.is_valid or costs.shows_cost(main) or sweep.shows_cost_at(main):
         return Suggestion()
     baseline = sweep.baseline_of(main)
     trials = [row for row in sweep.run.rows if main.has(row) or baseline.has(row)]
