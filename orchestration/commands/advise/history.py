@@ -6,7 +6,7 @@ The *history* of an existing cluster is every run on it, whether or not its resu
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from orchestration.commands.advise.stored import AnyRun, CostRun, Origin, hidden_quorum, origin_of
+from orchestration.commands.advise.stored import AnyRun, CostRun, Origin, origin_of
 from orchestration.engines.interface.identity import Relation
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
@@ -71,16 +71,6 @@ def is_outdated(run: AnyRun, origins: Mapping[Path, Origin]) -> bool:
         other for other in origins.values() if relation_to([origin], other) is Relation.SAME
     ]
     return max(same_cluster, key=lambda other: other.timestamp).hides_k != origin.hides_k
-
-
-def is_told_by(part: Sequence[Origin], history: Sequence[Origin]) -> bool:
-    """Whether some runs are linked, and show the same k as the cluster's whole history."""
-    followers = max(reading.followers or 0 for origin in part for reading in origin.readings)
-    return (
-        len(history_of(part[0], part)) == len(part)
-        and hidden_quorum(part) == hidden_quorum(history)
-        and quorum_in_force(part, followers) == quorum_in_force(history, followers)
-    )
 
 
 def quorum_in_force(history: Sequence[Origin], followers: int) -> int | None:

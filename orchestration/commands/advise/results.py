@@ -227,7 +227,6 @@ class _Advisor:
         commands += [(run.run, run.command) for run in others]
         commands += [(run.run, run.command) for run in subject.rehearsals]
         advice.runs.extend(name for name, _ in commands)
-        advice.runs.extend(origin.run for origin in subject.witnesses)
         if subject.rehearsals:
             advice.rehearsed[subject.engine] = [*rehearsals.rehearsed_faults(subject.rehearsals)]
         advice.warnings.extend(rehearsals.warnings(subject.standing_rehearsals))

@@ -11,8 +11,8 @@ address. Sweeps and estimates give the *cost* of k. An incomplete sweep is never
    per k, and the rehearsals' results that still stand. Local runs can stand in for an existing
    cluster of the same size.
 
-Any other run is skipped, and changes neither the recommendation, nor the answers, nor the exit
-code. A run that the user has named is used in spite of its `Obstacle`, or refused with an error.
+Any other run is skipped, but see ``witnesses.py``. A run that the user has named is used in spite
+of its `Obstacle`, or refused with an error.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -28,7 +28,6 @@ from msgspec.structs import replace
 from orchestration.commands.advise.history import (
     history_of,
     is_outdated,
-    is_told_by,
     origins_of,
     relation_to,
 )
@@ -122,7 +121,6 @@ class Subject:
         rehearsals: those of them that are used.
         own_rehearsals: those of these that ran the memo's application. Only they can support a k.
         history: every run on the existing cluster, used or not.
-        witnesses: the runs of that history that are used only for what they saw of the cluster.
         unused_estimate: the engine's newest estimate, if a sweep gives the cost.
         skipped_losses: the names of skipped runs that lost writes, and may be of this cluster.
     """
@@ -136,7 +134,6 @@ class Subject:
     standing_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     own_rehearsals: list[RehearsalSummary] = field(default_factory=list)
     history: list[Origin] = field(default_factory=list)
-    witnesses: list[Origin] = field(default_factory=list)
     unused_estimate: EstimateRun | None = None
     warnings: list[str] = field(default_factory=list)
     skipped_losses: list[str] = field(default_factory=list)
@@ -349,7 +346,6 @@ def _choose_runs(runs: _Runs, subject: Subject, rate_per_s: float | None) -> Non
     _choose_chaos(runs, subject)
     _choose_rehearsals(runs, subject)
     _report_skipped_losses(runs, subject)
-    _keep_witnesses(runs, subject)
 
 
 def _choose_cost(runs: _Runs, subject: Subject, rate_per_s: float | None) -> None:
@@ -649,20 +645,6 @@ def _report_skipped_losses(runs: _Runs, subject: Subject) -> None:
                 f"{where.get(path, '')}, but was skipped, because {literal(obstacle.clause)}. "
                 "If it applies, pass its folder together with those of the other runs."
             )
-
-
-def _keep_witnesses(runs: _Runs, subject: Subject) -> None:
-    """Do not skip the cluster's other runs if only they know today's k, or link two addresses."""
-    unused = {
-        path: origin
-        for path, origin in runs.origins.items()
-        if origin in subject.history and path in runs.skipped
-    }
-    used = [origin for origin in subject.history if origin not in unused.values()]
-    if used and unused and not is_told_by(used, subject.history):
-        subject.witnesses = [*unused.values()]
-        for path in unused:
-            del runs.skipped[path]
 
 
 # --- Obstacles that several kinds of run can have -------------------------------------------------

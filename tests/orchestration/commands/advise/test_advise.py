@@ -383,7 +383,7 @@ def test_k_with_unknown_latency_is_an_incomplete_answer(tmp_path, capsys):
     write_run(tmp_path / "writes" / "1", rows)
     write_losses(tmp_path / "chaos" / "1", 60)
     assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True) == 2
-    assert UNKNOWN_COST in " ".join(capsys.readouterr().err.split())
+    assert "the cost of that k is not known" in " ".join(capsys.readouterr().err.split())
     assert "## Failover\n" in (tmp_path / "advice" / "summary.md").read_text("utf-8")
     assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=False) == 2
     assert " ".join("".join(capsys.readouterr()).split()).count(UNKNOWN_COST) == 1
