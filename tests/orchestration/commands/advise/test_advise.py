@@ -304,7 +304,7 @@ def test_rate_requirement_is_checked_against_the_measured_bounds(require, answer
     assert re.fullmatch(
         r"rate>=\d+/s: the SLO p99 < 50ms was missed even at 2\d.\d/s", advised.options[2].why[0]
     )
-    assert advised.options[3].why == [f"{require}: inconclusive, because the load ended"]
+    assert advised.options[3].why == [f"{require}: the load ended"]
     (why,) = advice(require).options[0].why
     assert why.startswith(f"{require}: not measured; run `quorumeter saturate --engine kv ")
 
