@@ -110,10 +110,9 @@ def memo_text(page: Document) -> str:
 def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from map(Caution, advice.warnings)
     for option in advice.recommended_options:
-        if sweep := advice.inconclusive_sweeps.get(option.engine):
-            yield Caution(
-                f"The result of {literal(sweep.run)} is {sweep.badge}.", "See its report."
-            )
+        if badge := advice.inconclusive_sweeps.get(option.engine):
+            where = f" on {option.engine}" if advice.has_several_engines else ""
+            yield Caution(f"The sweep{where} has the result: {badge}.", "Its report says why.")
     for option in advice.refuted_options:
         causes = runbook_of(policy_of(option, advice)).loss_causes
         yield Caution(causes or f"k={option.k} did not keep its guarantee.", drills.LEAVE_OUT)

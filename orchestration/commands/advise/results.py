@@ -48,7 +48,6 @@ from orchestration.commands.advise.summary import (
     Advice,
     Conditions,
     Estimated,
-    InconclusiveSweep,
     Option,
     OwnWorkload,
     Sustained,
@@ -292,9 +291,7 @@ class _Advisor:
         advice.requests[engine] = self._request
         outcome, needs_cost = self._subject.outcome, not advice.conditions.requirements
         if outcome and self._latencies and outcome.is_inconclusive(needs_cost=needs_cost):
-            advice.inconclusive_sweeps[engine] = InconclusiveSweep(
-                manifest.run, badge(outcome).text
-            )
+            advice.inconclusive_sweeps[engine] = badge(outcome).text
         if manifest.cluster.has_delays:
             advice.simulated.append(engine)
         delays = {link.delay_ms for link in manifest.cluster.link_per_follower}

@@ -181,17 +181,6 @@ class UnpassedRehearsal(msgspec.Struct, frozen=True, kw_only=True):
     has_failed: bool
 
 
-class InconclusiveSweep(msgspec.Struct, frozen=True):
-    """A sweep that cannot support a recommendation.
-
-    Attributes:
-        badge: the result of its measurement, as its own report words it.
-    """
-
-    run: str
-    badge: str
-
-
 class Estimated(msgspec.Struct, frozen=True):
     """How long commits would wait at one k, according to ``quorumeter estimate``.
 
@@ -477,7 +466,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
         skipped_losses: by engine, the skipped runs that lost writes and may be of this cluster.
         unpassed_rehearsals: by engine, the rehearsals that the headline warns of, including skipped
             ones.
-        inconclusive_sweeps: by engine, the sweep if it is inconclusive as a whole.
+        inconclusive_sweeps: by engine, the badge of the sweep if that is inconclusive as a whole.
         answers: by engine, the three answers if the runs measured an application.
     """
 
@@ -504,7 +493,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     provisional: dict[str, int] = {}
     skipped_losses: dict[str, list[str]] = {}
     unpassed_rehearsals: dict[str, list[UnpassedRehearsal]] = {}
-    inconclusive_sweeps: dict[str, InconclusiveSweep] = {}
+    inconclusive_sweeps: dict[str, str] = {}
     answers: dict[str, Answers] = {}
 
     def answers_on(self, option: Option) -> Answers | None:
