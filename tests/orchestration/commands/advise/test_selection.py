@@ -1,0 +1,246 @@
+"""The subject of a memo, its runs, and that no skipped run changes its conclusions."""
+
+import contextlib
+import io
+import json
+import shlex
+import shutil
+import tempfile
+from functools import cache
+from pathlib import Path
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from orchestration.cli.main import run
+from orchestration.commands.advise.command import _with_limits
+from orchestration.commands.advise.decision import Cause, decide
+from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.results import advise
+from orchestration.commands.advise.selection import select
+from orchestration.commands.advise.summary import Conditions
+from orchestration.commands.advise.tables import tables
+from orchestration.commands.rehearsal.summary import FaultResult
+from orchestration.config.request import SweepRequest
+from orchestration.engines.interface.spec import Attached, ClusterSpec
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.commands.advise.local_runs import write_losses
+from tests.orchestration.commands.advise.rehearsed import (
+    BREACHED,
+    CRASH,
+    OTHER_WORKLOAD,
+    STUCK,
+    rehearsal_of,
+)
+from tests.orchestration.report import simulated, simulated_custom
+
+SHOP = simulated_custom.LOCUSTFILE | {"app": "./shop"}
+OTHER_URL = "postgresql://app@other.example/shop"
+SCENARIO = '[load]\nlocustfile = "shop.py"\n'
+
+
+def store_sweep(reports, url="", **options):
+    name = reports._name("writes")
+    manifest = {"run": name, "leader_url": url}
+    if url:
+        spec = ClusterSpec(engine="kv", followers=5, location=Attached(url))
+        manifest |= {"engine": "attached", "clusters": [msgspec.to_builtins(spec)]}
+    simulated.write_run(reports.root / name, simulated.sweep([0, 1], **options), **manifest)
+    return name
+
+
+def store_chaos(reports):
+    name = reports._name("chaos")
+    write_losses(reports.root / name, 60)
+    return name
+
+
+def numbers(names):
+    """A simulated chaos run has only its number as its name."""
+    return [name.rpartition("/")[2] for name in names]
+
+
+def scenario_sweep(reports):
+    (reports.root / "shop.py").write_text("")
+    (reports.root / "shop.toml").write_text(SCENARIO)
+    return reports.sweep(SHOP | {"path": str(reports.root.resolve() / "shop.py")}, url="")
+
+
+# --- the subject ----------------------------------------------------------------------------------
+
+
+def test_built_in_store_on_loopback_does_not_outrank_newer_local_runs(reports, answer):
+    lab = store_sweep(reports, "http://127.0.0.1:8000")
+    local = [store_sweep(reports), store_chaos(reports)]
+    assert (numbers(answer().advice["runs"]), answer().skipped) == (numbers(local), {lab})
+    again = store_sweep(reports, "http://127.0.0.1:8000")
+    assert answer().advice["runs"][0] == again
+
+
+def test_built_in_store_on_another_host_still_does(reports, answer):
+    existing = store_sweep(reports, "http://store.example:8000")
+    store_sweep(reports)
+    assert answer().advice["runs"] == [existing]
+
+
+def test_scenarios_sweep_goes_before_an_estimate_and_a_newer_drill(reports, answer):
+    estimate, own = reports.estimate(), scenario_sweep(reports)
+    assert answer().advice["runs"] == [estimate]
+    reports.drill(1, cluster_id="8", followers=5)
+    advice = answer("--scenario", "shop.toml").advice
+    assert (advice["runs"], [*advice["answers"]]) == ([own], ["postgres"])
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_output_begins_with_the_newer_run_and_the_command_for_its_memo(
+    reports, capsys, monkeypatch
+):
+    reports.estimate()
+    newer = [reports.sweep(url=""), reports.chaos()]
+    monkeypatch.chdir(reports.root)
+    words = ["advise", ".", "--quiet", "--require", "lost=0"]
+    monkeypatch.setattr("sys.argv", ["quorumeter", *words])
+    run(words)
+    first, second, command = capsys.readouterr().err.splitlines()[:3]
+    assert first == f"Skipped {Path(newer[0])}: it ran on a local cluster."
+    assert "newer" in second
+    assert run(shlex.split(command.replace("\\", "/"))[1:]) == 0
+    advice = json.loads(Path("advice/advice.json").read_bytes())
+    assert numbers(advice["runs"]) == numbers(newer)
+    assert len(advice["conditions"]["requirements"]) == 1
+
+
+# --- its runs -------------------------------------------------------------------------------------
+
+
+def test_newest_sweep_with_a_clear_cost_counts_even_if_that_is_marked(reports, answer):
+    store_sweep(reports)
+    busy = {"stamp": "machine-bound", "reason_code": "cpu_contention", "cost_ms": 20.0}
+    newer = store_sweep(reports, delay_ms=(50.0, 60.0), reason_values={"share": 0.25}, **busy)
+    result = answer()
+    assert result.advice["options"][1]["price"]["added_ms"]["p50"]["mark"] == "*"
+    assert (result.code, result.advice["runs"]) == (0, [newer])
+
+
+def test_run_that_alone_saw_todays_k_is_not_skipped(reports, answer):
+    sweep, estimate = reports.sweep(quorum=0), reports.estimate(quorum=2)
+    result = answer()
+    assert (result.k, result.advice["runs"], result.skipped) == (2, [sweep, estimate], set())
+
+
+@cache
+def shop():
+    with tempfile.TemporaryDirectory() as folder:
+        reports = Reports(Path(folder))
+        return read_run(reports.root / reports.sweep(SHOP, url=""))
+
+
+def advice_with_limit(newest_first):
+    """Return the advice under the scenario's limit on the downtime, and the skipped runs."""
+    runs = {Path(each.run): each for each in newest_first} | {Path("sweep"): shop()}
+    subjects, skipped = select(runs, is_named=False)
+    scenario = SweepRequest(requirements=parse(BREACHED.text, "require"))
+    conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=())
+    advice = advise(subjects, _with_limits(conditions, scenario, subjects))
+    return advice, {path.as_posix() for path in skipped}
+
+
+def with_test(result, outcome):
+    return replace(result, requirements=[replace(BREACHED, result=outcome)])
+
+
+PASSED = with_test(CRASH, "passed")
+RESULTS = {
+    "passed": PASSED,
+    "breached": with_test(CRASH, "breached"),
+    "undecided": with_test(CRASH, "unknown"),
+    "stuck": with_test(STUCK, "unknown"),
+    "not tested": with_test(FaultResult(fault="crash", outcome="not-tested"), "unknown"),
+}
+DIFFERENCES = {
+    "": {},
+    "k": {"k": 0},
+    "app": {"app": "./fixed"},
+    "locustfile": {"workload": OTHER_WORKLOAD},
+}
+rehearsals = st.lists(
+    st.tuples(st.sampled_from([*RESULTS]), st.just("") | st.sampled_from([*DIFFERENCES])),
+    max_size=4,
+)
+
+
+@given(rehearsals)
+def test_rehearsals_follow_a_simple_model(newest_first):
+    """The application's newest answer counts, and an undecided result after it leaves it open."""
+    runs = [
+        replace(rehearsal_of(number, [RESULTS[name]], shop().manifest.custom), **DIFFERENCES[other])
+        for number, (name, other) in enumerate(newest_first)
+    ]
+    own = [name for name, other in newest_first if not other and name != "not tested"]
+    last_answer = next((name for name in own if name != "undecided"), None)
+    advice, skipped = advice_with_limit(runs)
+    expected = 0 if own[:1] == ["passed"] else 2
+    assert decide(advice).exit_code == (99 if last_answer == "breached" else expected)
+    is_no = advice.answers["postgres"].failover.answer == "missed"
+    assert is_no == (last_answer in {"breached", "stuck"})
+
+    alone, _ = advice_with_limit([each for each in runs if each.run not in skipped])
+    assert (alone.chosen, alone.answers) == (advice.chosen, advice.answers)
+    assert decide(alone).exit_code == decide(advice).exit_code
+
+
+def test_application_that_never_recovered_does_not_meet_the_requirements():
+    advice, _ = advice_with_limit([rehearsal_of(0, [RESULTS["stuck"]], shop().manifest.custom)])
+    assert decide(advice).cause is Cause.UNDECIDED_IN_REHEARSAL
+    assert "yes" not in tables(advice)[0].columns[-1].texts
+
+
+# --- skipped runs ---------------------------------------------------------------------------------
+
+WRITERS = {
+    "local sweep": lambda reports: reports.sweep(url=""),
+    "busy local sweep": lambda reports: reports.sweep(url="", busy_k=1),
+    "scenario's sweep": scenario_sweep,
+    "sweep at k=0": lambda reports: reports.sweep(quorum=0),
+    "sweep at k=2": lambda reports: reports.sweep(quorum=2),
+    "sweep elsewhere": lambda reports: reports.sweep(url=OTHER_URL, cluster_id="8"),
+    "estimate at k=0": lambda reports: reports.estimate(quorum=0),
+    "estimate at k=2": lambda reports: reports.estimate(quorum=2),
+    "drill": lambda reports: reports.drill(1),
+    "losing drill": lambda reports: reports.drill(1, lost_s=1),
+    "calm drill": lambda reports: reports.drill(2, down_s=0),
+    "losing drill elsewhere": lambda reports: reports.drill(1, lost_s=1, cluster_id="8"),
+    "chaos": Reports.chaos,
+    "lab": lambda reports: store_sweep(reports, "http://127.0.0.1:8000"),
+    "store": store_sweep,
+    "store's chaos": store_chaos,
+}
+OPTIONS = ([], ["--require", "lost=0"], ["--require", "mean<1s"], ["--scenario", "shop.toml"])
+
+
+def conclusions(options):
+    """Return the runs that `advise` uses in the working folder, and what it concludes."""
+    out = io.StringIO()
+    with contextlib.redirect_stdout(out), pytest.MonkeyPatch.context() as patch:
+        patch.setattr("orchestration.runner.output.pages", lambda _: {})
+        code = run(["advise", "--out", ".", "--json", "--quiet", *options])
+    advice = json.loads(out.getvalue())
+    return advice["runs"], (code, advice["chosen"], advice["provisional"], advice["answers"])
+
+
+@pytest.mark.extended
+@given(st.lists(st.sampled_from([*WRITERS]), max_size=4), st.sampled_from(OPTIONS), st.data())
+def test_skipped_runs_change_no_conclusion(names, options, data):
+    names.insert(data.draw(st.integers(0, len(names))), "scenario's sweep")
+    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+        reports = Reports(Path(folder))
+        written = [WRITERS[name](reports) for name in names]
+        used, with_all = conclusions(options)
+        for name, number in zip(written, numbers(written), strict=True):
+            if number not in numbers(used):
+                shutil.rmtree(name)
+        assert conclusions(options) == (used, with_all)

@@ -1,0 +1,102 @@
+"""Each outcome of a sweep has the badge and the exit code of its row in the manual."""
+
+import re
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from orchestration.cli.main import run as quorumeter
+from orchestration.commands.sweep import report
+from orchestration.commands.sweep.cautions import BADGES, badge
+from orchestration.commands.sweep.files import suite
+from orchestration.commands.sweep.outcome import Status
+from orchestration.commands.sweep.results import exit_code, summarise
+from orchestration.runner.outcome import RunOutcome
+from orchestration.runner.output import OutputOptions, report_run
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.sweep.troubled import TROUBLES, Story, run_of
+from tests.orchestration.report import simulated
+
+MANUAL = Path(__file__).parents[4] / "docs" / "reference" / "measurement.md"
+RECORDED = Path(__file__).parents[1] / "recorded"
+STORIES = {
+    Status.REPLICAS_DIFFER: Story(at_k1="differs"),
+    Status.FOLLOWER_MISSING: Story(at_k1="behind"),
+    Status.OVERLOAD_WITHOUT_RESULT: Story("tasks", "invalid", "overload"),
+    Status.NO_RESULT: Story(at_k0="invalid"),
+    Status.NO_WAIT: Story("no commits"),
+    Status.OVERLOAD: Story("tasks", at_k1="overload"),
+    Status.BACKLOG: Story("tasks", at_k1="backlog"),
+    Status.FULL_MACHINE: Story("tasks", at_k1="full"),
+    Status.TOO_FEW_REQUESTS: Story("few writes"),
+    Status.NOISY: Story("noisy writes"),
+    Status.MARKED: Story(at_k1="invalid"),
+    Status.BUSY_MACHINE: Story("busy clients"),
+    Status.VALID: Story(),
+}
+
+
+def rows_of_manual():
+    section = MANUAL.read_text("utf-8").partition("## Outcomes")[2].partition("\n## ")[0]
+    return {text: int(code) for text, code in re.findall(r"(?m)^\| (.+?) \|.*\| (\d) \|$", section)}
+
+
+def test_manual_lists_the_badges_in_the_order_of_the_rules():
+    texts = [BADGES[status][0].format(where="k=1", follower="follower") for status in Status]
+    assert [*rows_of_manual()] == texts
+
+
+@pytest.mark.parametrize(("status", "story"), STORIES.items())
+def test_outcome_has_the_exit_code_of_its_row(status, story):
+    summary = summarise(run_of(story))
+    assert summary.outcome.status is status
+    assert exit_code(summary) == rows_of_manual()[badge(summary.outcome).text]
+
+
+def test_interruption_does_not_hide_an_overload():
+    summary = summarise(run_of(Story("tasks", at_k1="overload", status="interrupted")))
+    assert badge(summary.outcome)[1:] == ("overload at k=1, incomplete (interrupted)", "bad")
+
+
+def test_mismatch_without_a_wait_says_once_that_nothing_is_guaranteed():
+    run = run_of(Story("no commits"))
+    differing = run_of(Story("no commits", at_k1="differs")).rows[-1]
+    assert summarise(replace(run, set_aside=[differing])).headline == (
+        "The replicas have different data, so this run gives no guarantee. "
+        "The workload does not seem to wait for the quorum."
+    )
+
+
+def test_cost_of_the_headlines_request_is_a_result():
+    """The reads dilute the cost of all requests together, which the marks then hide."""
+    summary = summarise(read_run(RECORDED / "mostly-reads"))
+    assert "raises the mean latency of `PUT /kv/order`" in summary.headline
+    assert not summary.configurations[-1].shown_cost_ms.is_conclusive
+    assert (summary.verdict, exit_code(summary), summary.next_command) == ("valid", 0, None)
+
+
+def test_junit_has_an_error_if_no_trial_has_one_but_no_mean_is_valid(tmp_path):
+    write = simulated.trial(1)["operations"]["write"] | {"errors": {"timeout": 30}}
+    rows = [simulated.trial(1, block, operations={"write": write}) for block in range(3)]
+    run = read_run(simulated.write_run(tmp_path, rows, scenario={"quorums": [1]}))
+    summary = summarise(run)
+    assert exit_code(summary) == 2
+    assert [case.fault for case in suite(run, summary).cases] == ["error"]
+
+
+def test_too_few_connected_followers_are_a_warning(tmp_path):
+    rows = [simulated.trial(2, writes=50, quorum_setting={"k": 2, "followers": ["s1"]})]
+    run = read_run(simulated.write_run(tmp_path, rows))
+    warnings = [*map(str, report.document(run, summarise(run)).warnings)]
+    assert any("too few followers are connected" in text for text in warnings)
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_strict_says_that_it_caused_the_exit_code(tmp_path, capsys):
+    rows = [row | (TROUBLES["busy"] if row["k"] == 0 else {}) for row in simulated.sweep([0, 3])]
+    folder = simulated.write_run(tmp_path, rows)
+    assert quorumeter(["report", str(folder)]) == 0
+    assert "--strict" not in capsys.readouterr().err
+    assert report_run(folder, RunOutcome("complete"), OutputOptions(is_strict=True)) == 2
+    assert "With --strict" in capsys.readouterr().err
