@@ -79,7 +79,7 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
             code(test.text) for test in tests if test.result == "breached"
         ):
             yield f"{name} (k={run.k}) did not meet {series(breached)}."
-        if undecided := [result.fault for result in run.faults if _is_inconclusive(result)]:
+        if undecided := [result.fault for result in run.faults if not has_answer(result, run.k)]:
             yield f"{name} (k={run.k}) is inconclusive for {series(undecided)}. Repeat it."
 
 

@@ -145,10 +145,12 @@ def _evidence(advice: Advice) -> Table:
 
 
 def _with_rehearsed_limits(option: Option, advice: Advice) -> Answer:
-    """A limit that the application did not pass rules out no k, but no k is known to meet it."""
-    conditions = advice.conditions
-    is_open = conditions.breached_in_rehearsal or conditions.undecided_in_rehearsal
-    return UNKNOWN if is_open and option.answer == MET else option.answer
+    """A scenario's limit that only a rehearsal has tested counts at every k."""
+    if advice.conditions.breached_in_rehearsal:
+        return MISSED
+    if advice.conditions.undecided_in_rehearsal and option.answer == MET:
+        return UNKNOWN
+    return option.answer
 
 
 def _failovers(advice: Advice) -> Table:

@@ -265,7 +265,11 @@ def _find_no_result(sweep: Sweep) -> Finding | None:
 
 
 def _find_no_wait(sweep: Sweep) -> Finding | None:
-    """The user's own workload did not wait for the quorum, or noise hides whether it did."""
+    """The user's own workload did not wait for the quorum, or noise hides whether it did.
+
+    It did not if the leader logged nothing, or if the largest k added less than half a round trip
+    to every request.
+    """
     doubt = doubt_about_wait(sweep.run.rows)
     if doubt == "no-wait":
         return Finding(Status.NO_WAIT)
