@@ -3,13 +3,14 @@
 A cluster is *local* if Quorumeter started it for the run, and *existing* if the run was given its
 address. Sweeps and estimates give the *cost* of k. An incomplete sweep is never chosen.
 
-1. `_choose_subjects`: **the subject** is one cluster per engine. Named folders decide it, or else
-   the sweeps of the scenario. Otherwise it is the cluster whose cost was measured last, and
-   existing clusters go before local ones. A built-in store on loopback does not go before newer
-   local runs.
-2. `_choose_runs`: **its runs** are one sweep or estimate, all drills, one search, one chaos outcome
-   per k, and the rehearsals' results that still stand. Local runs can stand in for an existing
-   cluster of the same size.
+1. `_choose_subjects`: **the subject** is at most one cluster per engine. Named folders decide it,
+   or else the sweeps of the scenario. Otherwise it is the cluster whose cost was measured last.
+   An existing cluster goes before the local ones of every engine, except that a built-in store on
+   loopback does not go before newer local runs. If an engine has only local sweeps, they stand in
+   for its last drilled cluster of that size, which then counts as existing.
+2. `_choose_runs`: **its runs** are one sweep or estimate, the drills with an outage, one search,
+   one chaos outcome per k, and the rehearsals with the locustfile of the sweep or of a drill. A
+   local search or chaos run can stand in for an existing cluster of the same size.
 
 Any other run is skipped, but see ``witnesses.py``. A run that the user has named is used in spite
 of its `Obstacle`, or refused with an error.
@@ -114,7 +115,7 @@ class Subject:
     """The runs that are used for one engine.
 
     Attributes:
-        cost: the sweep or the estimate.
+        cost: the sweep or the estimate: after step 1 the newest, and after step 2 the best.
         chaos: each has only the outcomes that are used, so that no two have the same k.
         standing_rehearsals: every rehearsal, used or not, without the results that newer ones have
             replaced. The memo reports their bad news.

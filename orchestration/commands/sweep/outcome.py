@@ -162,7 +162,7 @@ class Outcome(NamedTuple):
         return "noisy" if self.has(Status.UNCLEAR_WAIT) else None
 
     def is_inconclusive(self, *, needs_cost: bool) -> bool:
-        """Whether the sweep as a whole supports no conclusion. Noise hides only the cost of k."""
+        """Whether `advise` must not rest on this sweep. Noise hides only the cost of k."""
         if self.verdict != "valid" or self.doubt_about_wait or self.has(Status.TOO_FEW_REQUESTS):
             return True
         return needs_cost and self.has(Status.NOISY)
@@ -246,7 +246,7 @@ def _find_missing_follower(sweep: Sweep) -> Finding | None:
 
 
 def _find_no_result(sweep: Sweep) -> Finding | None:
-    """Any one of these is a result."""
+    """The sweep has no result unless one of these conditions holds."""
     for configuration in sweep.measured:
         mean = configuration.shown_ms.get("mean")
         if sweep.baseline_of(configuration).is_quotable:  # the smallest k has a valid mean
