@@ -5,6 +5,7 @@ last. So a sentence that takes another extreme, position, k or statistic has ano
 """
 
 import html
+import json
 import re
 
 import msgspec
@@ -13,15 +14,18 @@ import pytest
 from msgspec.structs import replace
 
 from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append
+from orchestration.commands.drill.records import Setting
 from orchestration.commands.estimate.clients import Pool
 from orchestration.commands.estimate.results import Activity
 from orchestration.commands.rehearsal.records import CheckedWrites
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise import sweeps
-from tests.orchestration.commands.advise.folders import POSTGRES
+from tests.orchestration.commands.advise.folders import OURS, POSTGRES
 from tests.orchestration.commands.advise.rehearsed import CRASH, NO_QUORUM, advice_on
 from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
-from tests.orchestration.engines.runbooks.memos import memo_of
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application, ns
+from tests.orchestration.engines.runbooks.memos import memo_for, memo_of
 from tests.orchestration.report import simulated, simulated_custom, simulated_search
 from tests.orchestration.report.simulated_custom import Request
 
@@ -74,16 +78,16 @@ def local_sweep(reports, quorums=range(4)):
     simulated.write_run(reports.root / "writes/1", simulated.sweep(quorums), run="writes/1")
 
 
-def local_chaos(reports, failovers=4):
+def local_chaos(reports, failovers=4, faults=(*OUTAGES_MS,)):
     folder, quorums = reports.root / "chaos/2", (0, 1, 2, 3)
     folder.mkdir(parents=True)
     manifest = run_of([]).manifest
     manifest.run = "chaos/2"
-    manifest.plan = changed_plan(manifest.plan, quorums=quorums, faults=(*OUTAGES_MS,))
+    manifest.plan = changed_plan(manifest.plan, quorums=quorums, faults=faults)
     (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest.as_dict()))
     for k in quorums:
         append(folder / PARTS_FILE, cluster(k=k, part=k))
-        for fault, outages_ms in OUTAGES_MS.items():
+        for fault in faults:
             for number in range(failovers):
                 lost = 0 if k else LOST_WRITES[fault][number]
                 round_ = lost_leader(
@@ -91,7 +95,7 @@ def local_chaos(reports, failovers=4):
                     k=k,
                     part=k,
                     fault=fault,
-                    outage_ms=outages_ms[number] + 1_000 * k,
+                    outage_ms=OUTAGES_MS[fault][number] + 1_000 * k,
                     lost=[f"{fault}-{number}-{key}" for key in range(lost)],
                     writes_per_s=200.0,
                     is_blocked=False,
@@ -105,7 +109,7 @@ def test_sweep_and_chaos_run(reports, answer):
     assert_figures(
         answer("--writes-per-s=700").memo,
         {
-            "to # of # followers (k=#)": [1, 5, 1],
+            "# of # followers...k=#": [1, 5, 1],
             "Cost:...+# ms...(median) at # requests/s": [wait_ms(1)["p50"], 100],
             "Benefit:...# of # (asynchronous: # of #)": [0, 12, 6, 12],
             "Downtime:...# s": [4.4],
@@ -132,7 +136,7 @@ def test_limits_at_a_higher_k(reports, answer):
     assert_figures(
         answer("--require", limits, "--leader-failures-per-year=3").memo,
         {
-            "to # of # followers (k=#)": [2, 5, 2],
+            "# of # followers...k=#": [2, 5, 2],
             "Cost:...+# ms": [wait_ms(2)["p50"]],
             "Downtime:...# s": [5.4],
             "`further_losses>=1`: #. `downtime<6s`: # s": [1, 5.4],
@@ -161,6 +165,36 @@ def test_failovers_that_are_missing(reports, answer, failovers, options, expecte
     assert_figures(answer(*options).memo, expected)
 
 
+def test_losses_of_a_single_type_of_fault(reports, answer):
+    local_sweep(reports)
+    local_chaos(reports, faults=("crash",))
+    assert_figures(
+        answer("--require=loss_events/yr<1", "--leader-failures-per-year=10").memo,
+        {
+            "k=0 | median #, max # (at # writes/s)": [6 * 1.5, 18 * 1.5, 200],
+            # Three losses in four failovers bound their probability at 25% or more.
+            "k=0: loss_events/yr<1: the result is # to #": [2.5, 10],
+        },
+    )
+
+
+def test_smallest_k_without_data_loss(reports, answer):
+    local_sweep(reports)
+    assert_figures(answer("--require=p99<1s").memo, {"k=#...k=#": [0, 1]})
+
+
+def test_zones():
+    """The primary shares its zone with three standbys, so k=1 waits as long as any four do."""
+    assert_figures(
+        memo_for("postgres", followers=4, zones="aaab"),
+        {
+            "Cost:...as at k=#": [4],
+            "contains the primary and # standbys": [3],
+            "New risk:...too few nodes remain for k=#": [1],
+        },
+    )
+
+
 def test_cost_without_k0_names_its_baseline(reports, answer):
     local_sweep(reports, (1, 2, 3))
     # The medians of the first and the second of five delays are 12.9 and 31.4 ms.
@@ -185,7 +219,8 @@ def test_search(reports, answer):
     assert_figures(
         result.memo,
         {
-            "(k=#)...sustains # writes/s": [1, 700],
+            "k=#...# writes/s": [1, 700],
+            "Benefit:...copy on # follower": [1],
             "k=2: your #...is #/s...missed at #/s": [700, round(rate), round(next_rate)],
             "k=3: ...missed even at #/s": [round(sustained[3]["next_rate"], 1)],
             "final rate of k=#": [3],
@@ -201,8 +236,10 @@ def test_search(reports, answer):
 def test_application_that_carries_its_load(reports, answer):
     sweeps.scheduled(reports, 20)
     assert_figures(
-        answer("--writes-per-s=15", "--require=further_losses>=1").memo,
+        answer("--writes-per-s=15", "--require=further_losses>=1 and mean<50ms").memo,
         {
+            "`mean<50ms`: # ±": [43.2],  # all requests together take 9 ms
+            "k=# requires": [2],
             "Cost:...checkout` +# ms...(# ms in total) at # tasks/s": [40, 43.2, 20],
             "Carries the load:...your # tasks/s (about # requests/s": [15, 30],
         },
@@ -211,9 +248,9 @@ def test_application_that_carries_its_load(reports, answer):
 
 def test_pool_for_a_workload_in_sql(reports, answer):
     sweeps.scheduled(reports, 200, custom=simulated_custom.SQL)
-    mean_ms = 3.26 + 4 * (1_000 + 5 * 100) / 2_100
+    mean_ms = 3.26 + 8 * (1_000 + 5 * 100) / 2_100
     assert_figures(
-        answer("--writes-per-s=150").memo,
+        answer("--writes-per-s=150", "--require=further_losses>=1").memo,
         {
             "Capacity:...# connections": [about(0.15 * mean_ms)],
             "Your rate:...# tasks/s (about # requests/s)": [150, 300],
@@ -233,7 +270,9 @@ def test_search_above_the_rate_of_the_sweep(reports, answer):
     """From 700 tasks/s, a checkout takes 10 ms before its commits. Above 900, it misses the SLO."""
 
     def trial(rate, block):
-        work_ms = 3 if rate < 700 else 10 if rate <= 900 else 200
+        work_ms = 3 if rate < 700 else 10
+        if rate > 900:
+            work_ms = 200
         row = simulated_custom.trial(1, block % 3, {"POST /checkout": Request(5, work_ms=work_ms)})
         return {
             name: row[name] for name in ("workload", "operation", "operations", "response_ms")
@@ -263,7 +302,7 @@ def test_overload(reports, answer):
     assert_figures(
         answer("--writes-per-s=25").memo,
         {
-            "(k=#-#) does not sustain # tasks/s": [1, 2, 25],
+            "k=#-#...# tasks/s": [1, 2, 25],
             "Cost at k=1:...cart` +# ms...checkout` +# ms...products` +# ms": [200, 80, 10],
             "Carries the load at k=1:...sweep at # tasks/s...completed # requests/s": [20, 36],
             "At # tasks/s, the mean latency was #": [20, about(3.2 + 4)],
@@ -331,7 +370,7 @@ def test_drills(reports, answer):
     assert_figures(
         answer("--require", limits).memo,
         {
-            "k=# is weaker than today's k=#...together with # standby": [1, 2, 1],
+            "k=#...today's k=#...# standby": [1, 2, 1],
             "Cost:...+# ms...Today's k=# costs +# ms": [20, 2, 40],
             "Benefit:** At k=#, # failovers lost no": [1, 4],
             "At k=0, # of # failovers lost data: # test writes, spanning # s": [
@@ -353,6 +392,24 @@ def test_drills(reports, answer):
     )
 
 
+def test_drill_with_several_failovers(reports, answer):
+    """Its k is known only for the first failover, so the other four are reported together."""
+    reports.sweep()
+    incidents = [
+        Incident(phases=(("refused", down_s),), steady_s=5, lost_s=lost_s)
+        for down_s, lost_s in ((6, 3), (3, 0.5), (5, 2), (2, 0), (4, 1))
+    ]
+    name = "drill/21"
+    Simulation(incidents).save(reports.root / name, run=name, revealed=OURS | {"quorum": 0})
+    assert_figures(
+        answer().memo,
+        {
+            "unknown k, # of # failovers...# test writes, spanning # s": [3, 4, 70, about_s(2)],
+            "Downtime:...k=0...for # s...unknown k...# to # s": [*map(about_s, (6, 2, 5))],
+        },
+    )
+
+
 def test_drills_that_went_wrong(reports, answer):
     """The drills of k=1 end during their outages, and those of k=2 lose writes."""
     reports.sweep()
@@ -366,6 +423,33 @@ def test_drills_that_went_wrong(reports, answer):
             f"{unfinished[2]}: Writes had not resumed after # s at k=#": [about_s(6), 1],
             f"{losing} lost # acknowledged writes at k=#": [30, 2],
             f"with # standbys, but {losing} saw #": [2, 3],
+        },
+    )
+
+
+def test_failovers_that_lower_k(reports, answer):
+    """After each drill's first failover, the new primary waits for no standby."""
+    reports.sweep()
+    for name, app_down_s in (("drill/21", 4), ("drill/22", 9), ("drill/23", 6)):
+        simulation = Simulation(
+            [
+                Incident(phases=(("refused", 2),), steady_s=15),
+                Incident(phases=(("refused", 3),), steady_s=15, lost_s=app_down_s / 2),
+            ]
+        )
+        run = simulation.save(reports.root / name, run=name, revealed=OURS | {"quorum": 1})
+        add_application(run, {"POST /cart": (3, 3 + app_down_s)})
+        where = {"at_ns": ns(7), "server": simulation.truths[0].new_server}
+        alone = Revealed(quorum=0, followers=1)
+        run.add(Setting(**where, durability="", replication=None, revealed=alone))
+    assert_figures(
+        answer().memo,
+        {
+            "drill/22 lost # acknowledged writes after k=#": [90, 1],
+            "Downtime:** At k=1,...down for # s...application for at most # s": [
+                about_s(2),
+                about_s(9),
+            ],
         },
     )
 
@@ -398,6 +482,17 @@ def test_cost_without_the_fastest_standby(reports, answer):
     sweeps.sweep(reports.root, {"followers": 2}, (0, 1, 2))
     medians_ms = [wait_ms(k, followers=2)["p50"] for k in (1, 2)]
     assert_figures(answer().memo, {"Cost:...+# ms...it can reach +# ms": medians_ms})
+
+
+def test_overload_without_the_fastest_standby(reports, answer):
+    name = sweeps.scheduled(reports, 20, {2: sweeps.BACKLOG})
+    path = reports.root / name / "manifest.json"
+    existing = sweeps.attached(OURS)
+    manifest = json.loads(path.read_bytes()) | {
+        key: existing[key] for key in ("clusters", "revealed")
+    }
+    path.write_text(json.dumps(manifest))
+    assert_figures(answer().memo, {"Cost:...+# ms...can be overloaded, as k=# was": [20, 2]})
 
 
 def test_cluster_that_hides_its_k(reports, answer):
