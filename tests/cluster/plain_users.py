@@ -25,9 +25,6 @@ class Writer(HttpUser):
 """
 LOCK_S = 0.1
 LONGEST_BATCH_S = 3.5
-# "/full" is refused after this many requests in this time. A light load must succeed, because a
-# sweep waits for the application to recover before it repeats a trial.
-FULL_REQUESTS, FULL_WINDOW_S = 20, 2.0
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -42,7 +39,6 @@ class Handler(BaseHTTPRequestHandler):
         with server.guard:
             server.first_s = server.first_s or time.monotonic()
             server.log.append((path, self.headers["Session"]))
-            server.arrivals_s.append(time.monotonic())
             if not server.open:
                 server.busy_since_s = time.monotonic()
             server.open += 1
@@ -79,13 +75,10 @@ class Server(ThreadingHTTPServer):
         self.guard, self.row = threading.Lock(), threading.Lock()
         self.slots = threading.Semaphore(1_000)
         self.log, self.open, self.first_s, self.stall_s = [], 0, 0.0, (0.0, 0.0)
-        self.most_open, self.arrivals_s = 0, []
+        self.most_open = 0
 
-    def status_of(self, path):
-        if path == "/full":
-            since_s = time.monotonic() - FULL_WINDOW_S
-            return 503 if sum(at_s > since_s for at_s in self.arrivals_s) > FULL_REQUESTS else 200
-        return 500 if path == "/broken" else 200
+    def status_of(self, _path):
+        return 200
 
     @property
     def counts(self):

@@ -1,9 +1,11 @@
 """Unmodified locustfiles at a fixed rate, in real Locust, against a server with its own log."""
 
+import itertools
 import re
 import shlex
 import signal
 import threading
+from collections import defaultdict
 
 import msgspec
 import pytest
@@ -166,12 +168,19 @@ def test_a_longer_warm_up_tells_a_queue_that_levels_off_from_an_overload(
     assert (row["stamp"] == "saturated") == is_overload, row["reason"]
 
 
-@pytest.mark.parametrize(("path", "status"), [("/full", "saturated"), ("/broken", "invalid")])
-def test_only_the_errors_of_an_overload_count_as_one(sweep, path, status):
-    source = READ_MOSTLY.replace("/hot", path)
-    _, (row,), _ = sweep(source, "--rate=50", "--duration=2", "--warmup=0")
+@pytest.mark.parametrize(("code", "status"), [(503, "saturated"), (500, "invalid")])
+def test_only_the_errors_of_an_overload_count_as_one(sweep, server, code, status):
+    """The server accepts 8 writes from each Locust process, however fast they come.
+
+    A trial has 20. The light load with which a sweep waits for a recovery has 3, and succeeds.
+    """
+    writes = defaultdict(lambda: itertools.count(1))
+    server.status_of = lambda path: code if path != "/read" and next(writes[path]) > 8 else 200
+    source = READ_MOSTLY.replace('"/hot"', 'f"/{os.getpid()}", name="/write"')
+    _, (row,), _ = sweep(f"import os{source}", "--rate=50", "--duration=2", "--warmup=0")
+    assert row["errors"] == {f"http_{code}": 12}
     assert row["stamp"] in {status, "generator-bound"}
-    assert (row["tasks"]["overload_errors"] > 0) == (status == "saturated")
+    assert row["tasks"]["overload_errors"] == (12 if status == "saturated" else 0)
 
 
 def test_too_few_users_are_the_limit_of_the_load_generator(sweep):
