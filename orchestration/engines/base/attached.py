@@ -25,7 +25,7 @@ from orchestration.engines.interface.replica_check import (
     Parity,
     as_behind,
     compare_positions,
-    count_late,
+    late_followers,
     nothing_compared,
 )
 from orchestration.engines.interface.revealed import Revealed
@@ -391,7 +391,7 @@ class AttachedCluster(RestoredCluster):
             # Other clients keep writing, so followers only have to reach the current position.
             wanted = self._positions().leader
             parity = self._of_distinct_followers(super().compare(say))
-            is_late = count_late(self._positions(), wanted) > 0
+            is_late = bool(late_followers(self._positions(), wanted))
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
         return Parity.of(map(as_behind, parity.replicas), parity.key_count) if is_late else parity

@@ -157,22 +157,21 @@ def _longest_delay_ms(cluster: Replicas) -> float:
     return max(spec.delay_ms or NO_DELAY_MS) if isinstance(spec, ClusterSpec) else 0.0
 
 
-def behind(positions: Positions | None, goal: int | None = None) -> dict[str, int]:
-    """How many entries each connected follower is behind ``goal``, or else behind the leader."""
-    if positions is None:
-        return {}
-    wanted = positions.leader if goal is None else goal
+def behind(positions: Positions | None, goal: int) -> dict[str, int]:
+    """How many entries each connected follower is behind ``goal``."""
     return {
-        follower.name: wanted - follower.position
-        for follower in positions.followers
-        if follower.position is not None and follower.position < wanted
+        follower.name: goal - follower.position
+        for follower in late_followers(positions, goal)
+        if follower.position is not None
     }
 
 
-def count_late(positions: Positions | None, goal: int) -> int:
-    """How many followers have not reached ``goal``, or are not connected."""
+def late_followers(positions: Positions | None, goal: int) -> list[FollowerPosition]:
+    """The followers that have not reached ``goal``, or are not replicating."""
     followers = positions.followers if positions else ()
-    return sum(follower.position is None or follower.position < goal for follower in followers)
+    return [
+        follower for follower in followers if follower.position is None or follower.position < goal
+    ]
 
 
 def wait_for_position(cluster: Replicas) -> None:
@@ -236,8 +235,8 @@ def compare_contents(
 ) -> Parity:
     """Wait until the followers have caught up with the leader, then compare all their keys.
 
-    Writes must have stopped, except that with a ``tag`` other clients may keep writing. Only keys
-    with the tag are then compared, and followers must reach the leader's current position.
+    A follower matches only if it has reached the position that the leader had at the start. Other
+    clients may keep writing, except to the compared keys. A ``tag`` selects the keys that have it.
     """
 
     def contents(url: str) -> dict[str, str]:
@@ -245,8 +244,10 @@ def compare_contents(
 
     def compare_once() -> Parity | None:
         """Return None if a change of the leader's data may explain a mismatch."""
+        # In this order, a follower that reaches the goal has every write that was read here.
+        leader = contents(cluster.leader_url)
         first = positions_of(cluster)
-        goal = first.leader if first and tag else None
+        goal = first.leader if first else 0
         wait_until_settled(
             lambda: behind(positions_of(cluster), goal),
             say,
@@ -254,17 +255,13 @@ def compare_contents(
             clock=clock,
             sleep=sleep,
         )
-        late = count_late(positions_of(cluster), first.leader) if first else 0
-        leader = contents(cluster.leader_url)
+        late = late_followers(positions_of(cluster), goal)
         parity = compare_followers(
             cluster.follower_urls, lambda _, url: compare(url, leader, contents(url)), len(leader)
         )
         if parity.status == "mismatch" and contents(cluster.leader_url) != leader:
             return None
-        # Not every engine's positions say which URL they belong to, so the followers are counted.
-        if sum(replica.status != "match" for replica in parity.replicas) <= late:
-            return Parity.of(map(as_behind, parity.replicas), parity.key_count)
-        return parity
+        return _with_late_followers(parity, late, cluster)
 
     # An overloaded leader keeps applying writes that their clients have abandoned.
     try:
@@ -275,6 +272,35 @@ def compare_contents(
     except ClusterError as problem:
         return nothing_compared(cluster.follower_urls, problem)
     return nothing_compared(cluster.follower_urls, "it was still changing")
+
+
+def _with_late_followers(
+    parity: Parity, late: Iterable[FollowerPosition], cluster: Replicas
+) -> Parity:
+    """Report each late follower as behind, whatever the comparison of its keys has found."""
+    urls = {node.node_id: node.url for node in getattr(cluster, "nodes", ())}
+    late_by_url = {urls.get(follower.name, follower.name): follower for follower in late}
+    checks = []
+    other_problems = 0
+    for check in parity.replicas:
+        if follower := late_by_url.pop(check.url, None):
+            checks.append(_of_late_follower(check, follower))
+        else:
+            checks.append(check)
+            other_problems += check.status != "match"
+    # An existing cluster may know its followers by other names than their URLs. Those are counted.
+    if other_problems <= len(late_by_url):
+        return Parity.of(map(as_behind, checks), parity.key_count)
+    return Parity.of(checks, parity.key_count)
+
+
+def _of_late_follower(check: ReplicaParity, follower: FollowerPosition) -> ReplicaParity:
+    """Equal keys are no match either, because the missing writes may be in the user's own data."""
+    if check.status != "match":
+        return as_behind(check)
+    reason = "is not replicating from" if follower.position is None else "did not catch up with"
+    detail = f"no compared key differs, but it {reason} the leader"
+    return replace(check, status="error", cause="behind", detail=detail, differing_keys=0)
 
 
 def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: str = "") -> Parity:

@@ -221,7 +221,7 @@ class Snapshot(NamedTuple):
 
 
 class FollowerPosition(NamedTuple):
-    """A follower's log position; None if the follower is not connected to its leader."""
+    """A follower's log position; None if it is not connected, or its replication has stopped."""
 
     name: str
     position: int | None

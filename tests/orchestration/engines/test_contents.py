@@ -12,7 +12,7 @@ import pytest
 from orchestration.engines.interface import replica_check
 from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.replica_check import SETTLE_TIMEOUT_S, Parity, compare_contents
-from orchestration.engines.interface.status import FollowerPosition, Positions
+from orchestration.engines.interface.status import FollowerPosition, Node, Positions
 from orchestration.engines.nats import NATS
 from orchestration.engines.nats import cluster as nats
 from orchestration.engines.nats.cluster import NatsCluster
@@ -69,6 +69,7 @@ def compared(follower, *positions, leader=FULL, say=lambda _: None):
     cluster: Any = SimpleNamespace(
         leader_url="leader",
         follower_urls={"known": "follower"},
+        nodes=[Node("f", "follower", None)],
         positions=where,
         contents=contents,
     )
@@ -189,3 +190,65 @@ def test_writes_that_arrive_during_the_comparison_are_no_mismatch(late_writes, s
 def test_only_a_follower_that_has_caught_up_can_be_a_mismatch(position, state):
     (replica,) = compared({"a": "1"}, position)[0].replicas
     assert (replica.state, replica.mismatch_keys) == (state, ("b",))
+
+
+@pytest.mark.parametrize("position", [3, None])
+def test_equal_keys_are_no_match_unless_the_follower_has_caught_up(position):
+    """The writes that it lacks may be in tables that are not compared."""
+    (replica,) = compared(FULL, position)[0].replicas
+    assert (replica.status, replica.cause, replica.differing_keys) == ("error", "behind", 0)
+
+
+def test_each_follower_is_checked_against_its_own_position():
+    held = {"leader": FULL, "url1": FULL, "url2": {}, "url3": FULL, "url4": {}}
+    # Positions name a follower by its node or by its URL.
+    reached = {"node1": 3, "node2": 5, "node3": 5, "url4": 3}
+    cluster: Any = SimpleNamespace(
+        leader_url="leader",
+        follower_urls={url: url for url in held if url != "leader"},
+        nodes=[Node(f"node{number}", f"url{number}", None) for number in range(1, 5)],
+        positions=lambda: Positions(5, tuple(map(FollowerPosition._make, reached.items()))),
+        contents=held.get,
+    )
+    parity = compare_contents(cluster, clock=count().__next__, sleep=lambda _: None)
+    states = [replica.state for replica in parity.replicas]
+    assert states == ["behind", "mismatch", "match", "behind"]
+
+
+@pytest.mark.parametrize(("keys", "state"), [(FULL, "match"), ({}, "behind")])
+def test_late_follower_without_a_url_explains_only_a_difference(keys, state):
+    """An existing cluster may have other followers than those whose URLs were passed."""
+    cluster: Any = SimpleNamespace(
+        leader_url="leader",
+        follower_urls={"known": "follower"},
+        positions=lambda: Positions(5, (FollowerPosition("db2", 3), FollowerPosition("db3", 5))),
+        contents={"leader": FULL, "follower": keys}.get,
+    )
+    parity = compare_contents(cluster, clock=count().__next__, sleep=lambda _: None)
+    assert [replica.state for replica in parity.replicas] == [state]
+
+
+@pytest.mark.parametrize("has_late_write", [False, True])
+def test_follower_only_has_to_reach_the_position_at_the_start(has_late_write):
+    """Other clients write one entry per second, and the follower stays 3 s behind."""
+    now_s = [10.0]
+
+    def sleep(seconds):
+        now_s[0] += seconds
+
+    def position_of(url):
+        return int(now_s[0]) - (3 if url == "follower" else 0)
+
+    def contents(url):
+        return FULL if has_late_write and position_of(url) >= 12 else {}
+
+    cluster: Any = SimpleNamespace(
+        leader_url="leader",
+        follower_urls={"known": "follower"},
+        positions=lambda: Positions(
+            position_of("leader"), (FollowerPosition("follower", position_of("follower")),)
+        ),
+        contents=contents,
+    )
+    assert compare_contents(cluster, clock=lambda: now_s[0], sleep=sleep).status == "match"
+    assert now_s[0] == pytest.approx(13, abs=0.1)
