@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orchestration.engines.interface.capabilities import positions_of
 from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
-from orchestration.engines.interface.status import FollowerPosition, Positions
+from orchestration.engines.interface.status import FollowerPosition, Node, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
 
@@ -174,6 +174,34 @@ def late_followers(positions: Positions | None, goal: int) -> list[FollowerPosit
     ]
 
 
+def _lags(cluster: Replicas, goal: int) -> dict[str, int]:
+    """How far each follower that may still reach ``goal`` is behind the leader.
+
+    The lag is not measured from ``goal``, or a follower that stays an hour behind a busy leader
+    would make progress for that hour.
+    """
+    positions = positions_of(cluster)
+    if positions is None:
+        return {}
+    lags = {}
+    for name, position in late_followers(positions, goal):
+        if position is not None:
+            lags[name] = positions.leader - position
+        elif _is_running_here(_node_named(cluster, name)):
+            lags[name] = positions.leader  # it may be reconnecting, as after a failover
+    return lags
+
+
+def _node_named(cluster: Replicas, name: str) -> Node | None:
+    """Positions name a follower by its node or by its URL. An existing cluster has no nodes."""
+    nodes: Iterable[Node] = getattr(cluster, "nodes", ())
+    return next((node for node in nodes if name in {node.node_id, node.url}), None)
+
+
+def _is_running_here(node: Node | None) -> bool:
+    return node is not None and node.process is not None and node.process_state is None
+
+
 def wait_for_position(cluster: Replicas) -> None:
     """Wait until the connected followers have what the leader has now, or make no progress."""
     if now := positions_of(cluster):
@@ -249,7 +277,7 @@ def compare_contents(
         first = positions_of(cluster)
         goal = first.leader if first else 0
         wait_until_settled(
-            lambda: behind(positions_of(cluster), goal),
+            lambda: _lags(cluster, goal),
             say,
             longest_delay_ms=_longest_delay_ms(cluster),
             clock=clock,
@@ -278,16 +306,19 @@ def _with_late_followers(
     parity: Parity, late: Iterable[FollowerPosition], cluster: Replicas
 ) -> Parity:
     """Report each late follower as behind, whatever the comparison of its keys has found."""
-    urls = {node.node_id: node.url for node in getattr(cluster, "nodes", ())}
-    late_by_url = {urls.get(follower.name, follower.name): follower for follower in late}
+    late_by_url = {}
+    for follower in late:
+        node = _node_named(cluster, follower.name)
+        late_by_url[node.url if node else follower.name] = follower
     checks = []
     other_problems = 0
     for check in parity.replicas:
-        if follower := late_by_url.pop(check.url, None):
-            checks.append(_of_late_follower(check, follower))
-        else:
-            checks.append(check)
-            other_problems += check.status != "match"
+        if check.url in late_by_url:
+            checks.append(_of_late_follower(check, late_by_url.pop(check.url)))
+            continue
+        checks.append(check)
+        if check.status != "match":
+            other_problems += 1
     # An existing cluster may know its followers by other names than their URLs. Those are counted.
     if other_problems <= len(late_by_url):
         return Parity.of(map(as_behind, checks), parity.key_count)
@@ -318,23 +349,27 @@ def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: s
         return positions_of(cluster) or Positions(0, ())
 
     try:
-        goal = positions().leader
+        first = positions()
+        goal = first.leader
         with suppress(ClusterError):
             wait_until_settled(
                 lambda: behind(positions(), goal) if time.monotonic() < deadline_s else {},
                 lambda _: None,
                 longest_delay_ms=_longest_delay_ms(cluster),
             )
-        return Parity.of(_by_position(follower, goal, hint) for follower in positions().followers)
+        followers = list(positions().followers)
     except ClusterError as problem:
         return nothing_compared({"": cluster.leader_url}, problem)
+    # A leader may stop listing a follower during the wait, for example because it lags.
+    listed = {follower.name for follower in followers}
+    followers += [late for late in late_followers(first, goal) if late.name not in listed]
+    return Parity.of(_by_position(follower, goal, hint) for follower in followers)
 
 
 def _by_position(follower: FollowerPosition, leader: int, hint: str) -> ReplicaParity:
     if follower.position is None:
-        return ReplicaParity(
-            follower.name, "error", detail="it is not connected to the leader", cause="unreachable"
-        )
+        detail = "it is not replicating from the leader"
+        return ReplicaParity(follower.name, "error", detail=detail, cause="unreachable")
     if follower.position < leader:
         return ReplicaParity(
             follower.name, "error", detail="it did not catch up with the leader", cause="behind"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from itertools import count
 from types import SimpleNamespace
 from typing import Any
@@ -18,6 +19,7 @@ from orchestration.engines.nats import cluster as nats
 from orchestration.engines.nats.cluster import NatsCluster
 from orchestration.errors import ClusterError
 from orchestration.load.drivers.nats import subject_of
+from orchestration.system import processes
 from tests.orchestration.clusters import described
 
 FULL = {"a": "1", "b": "2"}
@@ -252,3 +254,52 @@ def test_follower_only_has_to_reach_the_position_at_the_start(has_late_write):
     )
     assert compare_contents(cluster, clock=lambda: now_s[0], sleep=sleep).status == "match"
     assert now_s[0] == pytest.approx(13, abs=0.1)
+
+
+def test_follower_that_stays_far_behind_a_busy_leader_is_not_waited_for():
+    """Other clients write one entry per second, and the follower applies each an hour later."""
+    now_s = [4_000.0]
+
+    def sleep(seconds):
+        now_s[0] += seconds
+
+    def positions():
+        leader = int(now_s[0])
+        return Positions(leader, (FollowerPosition("follower", leader - 3_600),))
+
+    cluster: Any = SimpleNamespace(
+        leader_url="leader",
+        follower_urls={"known": "follower"},
+        positions=positions,
+        contents=lambda _: FULL,
+    )
+    (replica,) = compare_contents(cluster, clock=lambda: now_s[0], sleep=sleep).replicas
+    assert replica.state == "behind"
+    assert now_s[0] == pytest.approx(4_000 + SETTLE_TIMEOUT_S, abs=0.1)
+
+
+@pytest.mark.parametrize(("is_running", "state"), [(True, "match"), (False, "behind")])
+def test_disconnected_follower_is_waited_for_while_its_process_runs(is_running, state):
+    """A failover returns as soon as k followers have reconnected."""
+    process = processes.mark(os.getpid()) if is_running else processes.ProcessMark(os.getpid(), 0)
+    reported = iter([None] * 5)
+    cluster: Any = SimpleNamespace(
+        leader_url="leader",
+        follower_urls={"known": "follower"},
+        nodes=[Node("f", "follower", process)],
+        positions=lambda: Positions(5, (FollowerPosition("f", next(reported, 5)),)),
+        contents=lambda _: FULL,
+    )
+    (replica,) = compare_contents(cluster, clock=lambda: 0, sleep=lambda _: None).replicas
+    assert replica.state == state
+
+
+def test_late_follower_that_the_leader_stops_listing_is_still_behind():
+    current, late = FollowerPosition("current", 5), FollowerPosition("late", 3)
+    reported = iter([(current, late)])
+    cluster: Any = SimpleNamespace(positions=lambda: Positions(5, next(reported, (current,))))
+    replicas = replica_check.compare_positions(cluster).replicas
+    assert {replica.url: replica.state for replica in replicas} == {
+        "current": "match",
+        "late": "behind",
+    }
