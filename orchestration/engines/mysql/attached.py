@@ -26,6 +26,7 @@ from orchestration.engines.mysql.queries import (
     TABLE,
     SemiSyncQueries,
     error_code,
+    has_stopped_thread,
     with_mariadb_names,
 )
 from orchestration.engines.mysql.revealed import reveal
@@ -125,6 +126,11 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             raise
         # Of several channels, one that runs makes the server a replica.
         return max(map(with_mariadb_names, rows), key=_is_replicating, default={})
+
+    def _has_stopped(self, url: str) -> bool:
+        # The user may lack the privilege, and the URL of a follower may lead to the primary.
+        status = self._visible_replication(url)
+        return has_stopped_thread(status) if status else False
 
     @property
     def follower_urls(self) -> Mapping[str, str]:

@@ -75,6 +75,9 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
         ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
         self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)
 
+    def _replicated(self, url: str) -> int:
+        return number_of(self._ask(url, "SELECT @@gtid_slave_pos")[0][0])
+
     def _received(self, url: str, replication: Mapping[str, Any]) -> int:
         del url
         return number_of(replication["Gtid_IO_Pos"])

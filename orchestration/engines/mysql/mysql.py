@@ -31,6 +31,12 @@ class MysqlQueries(SemiSyncQueries):
     def _executed(self, url: str) -> str:
         return str(self._ask(url, "SELECT @@global.gtid_executed")[0][0])
 
+    def _executed_of_source(self, url: str) -> int:
+        """How many of the source's transactions a server has executed."""
+        executed = self._executed(self.leader_url)
+        ((missing,),) = self._ask(url, "SELECT GTID_SUBTRACT(%s, @@global.gtid_executed)", executed)
+        return count_of(executed) - count_of(missing)
+
     def _settings_for(self, k: int) -> dict[str, int]:
         switches = self._ask(self.leader_url, SWITCHES)
         dialect = Dialect(has_old_names=any("master" in name for name, _ in switches))
@@ -96,6 +102,9 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
     def _copy_data(self, url: str) -> None:
         self._dump_and_load(url, "--set-gtid-purged=ON")
 
+    def _replicated(self, url: str) -> int:
+        return self._executed_of_source(url)
+
     def _received(self, url: str, replication: Mapping[str, Any]) -> int:
         sets = replication["Retrieved_Gtid_Set"], replication["Executed_Gtid_Set"]
         ((waiting,),) = self._ask(url, "SELECT GTID_SUBTRACT(%s, %s)", *sets)
@@ -134,10 +143,7 @@ class AttachedMysql(MysqlQueries, AttachedSemiSync):
     def _applied(self, url: str) -> int:
         if self._ask(self.leader_url, "SELECT @@global.gtid_mode") != [("ON",)]:
             return self._applied_bytes(url)
-        # A replica's own transactions must not make up for those of the source that it lacks.
-        executed = self._executed(self.leader_url)
-        ((missing,),) = self._ask(url, "SELECT GTID_SUBTRACT(%s, @@global.gtid_executed)", executed)
-        return count_of(executed) - count_of(missing)
+        return self._executed_of_source(url)
 
     def _applied_bytes(self, url: str) -> int:
         """Return the offset in the source's binary logs that a server has reached."""

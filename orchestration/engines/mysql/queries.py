@@ -105,12 +105,28 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
         self._ask(self.leader_url, "SELECT 1")
 
     def positions(self) -> Positions:
-        """The `position` of each server."""
+        """How much of the primary's log each server has applied."""
         names = {node.url: node.node_id for node in self.nodes}
         followers = [
-            FollowerPosition(names.get(url, url), self.position(url)) for url in self.follower_urls
+            FollowerPosition(names.get(url, url), self._replica_position(url))
+            for url in self.follower_urls
         ]
         return Positions(self.position(self.leader_url) or 0, tuple(followers))
+
+    def _replica_position(self, url: str) -> int | None:
+        with suppress(ClusterError):
+            if not self._has_stopped(url):
+                return self._replicated(url)
+        return None
+
+    def _has_stopped(self, url: str) -> bool:
+        """Whether a replica's replication has stopped, and will not resume by itself."""
+        status = self._replication(url)
+        return not status or has_stopped_thread(status)
+
+    def _replicated(self, url: str) -> int:
+        """As `_applied`, but a replica's own transactions do not make up for missing ones."""
+        return self._applied(url)
 
     def position(self, url: str) -> int | None:
         """A server's replication position; None if it is unreachable."""
@@ -207,6 +223,11 @@ def error_code(problem: ClusterError) -> object:
     """Return the number of the server's error that made a query fail, if any."""
     cause = problem.__cause__
     return cause.args[0] if cause and cause.args else None
+
+
+def has_stopped_thread(status: Mapping[str, Any]) -> bool:
+    """A receiver that has lost its connection is "Connecting", and keeps trying."""
+    return "No" in {status["Slave_IO_Running"], status["Slave_SQL_Running"]}
 
 
 def with_mariadb_names(status: Mapping[str, Any]) -> dict[str, Any]:
