@@ -28,6 +28,7 @@ from orchestration.engines.postgres.queries import (
     SILENCE_LIMIT_S,
     TABLE,
     PostgresServers,
+    applied_position,
 )
 from orchestration.engines.postgres.restoring import MARK
 from orchestration.engines.postgres.revealed import WAL_POSITIONS, reveal
@@ -668,16 +669,19 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         return self._ask(self.leader_url, query)
 
     def positions(self) -> Positions:
-        """Bytes of the log that the primary has synced, and that each standby has.
-
-        A standby has what it has synced; to compare its contents, it must also have applied that.
-        """
+        """Bytes of the log that the primary has synced, and that each standby has applied."""
         leader = int(self._ask(self.leader_url, CURRENT_POSITION)[0][0])
         followers = [
-            FollowerPosition(s.name, s.replayed if self.location.follower_urls else s.flushed)
-            for s in self._counted_standbys()
+            FollowerPosition(standby.name, self._position_of(standby))
+            for standby in self._counted_standbys()
         ]
         return Positions(leader, tuple(followers))
+
+    def _position_of(self, standby: Receiver) -> int | None:
+        # --replica can choose a standby that applies the log hours later by design.
+        if self.location.replica_names and not self.location.follower_urls:
+            return standby.flushed
+        return applied_position(standby.replayed, standby.flushed)
 
     def _counted_standbys(self) -> list[Receiver]:
         counted = self.counted()

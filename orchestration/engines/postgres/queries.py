@@ -36,6 +36,15 @@ STREAMING = """
 SELECT application_name, sync_state FROM pg_stat_replication
 WHERE state = 'streaming' AND flush_lsn IS NOT NULL
 """
+# What a standby has replayed, and what it has received if it is waiting for more. There is no row
+# if replay is paused. On a standby that was promoted, the test for that raises an error.
+REPLAY = """
+SELECT (pg_last_wal_replay_lsn() - '0/0')::bigint,
+  (SELECT (pg_last_wal_receive_lsn() - '0/0')::bigint FROM pg_stat_activity
+   WHERE backend_type = 'startup' AND wait_event = 'RecoveryWalStream')
+WHERE NOT pg_is_wal_replay_paused()
+"""
+WAL_PAGE_BYTES = 8192
 FLUSH_METHOD = "SELECT version(), current_setting('wal_sync_method')"
 WINDOWS_BUILD = re.compile(r"windows|mingw|Visual C")
 SILENCE_LIMIT_S = 8.0
@@ -160,10 +169,17 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         leader = int(self._ask(self.leader_url, query)[0][0])
         names = {node.url: node.node_id for node in self.nodes}
         followers = [
-            FollowerPosition(names[url], self._position(url, "pg_last_wal_replay_lsn()"))
-            for url in self.follower_urls
+            FollowerPosition(names[url], self._applied_position(url)) for url in self.follower_urls
         ]
         return Positions(leader, tuple(followers))
+
+    def _applied_position(self, url: str) -> int | None:
+        """None if the standby is unreachable, or its replay is paused."""
+        with suppress(ClusterError):
+            if rows := self._ask(url, REPLAY):
+                replayed, received = rows[0]
+                return applied_position(replayed, received)
+        return None
 
     def total_connections(self) -> int:
         return int(self._ask(self.leader_url, "SELECT sum(sessions) FROM pg_stat_database")[0][0])
@@ -229,3 +245,17 @@ def error_of(url: str, problem: psycopg.Error) -> ClusterError:
     if response := refusal(problem):
         return RefusedError(f"{url} {response}")
     return ClusterError(f"The connection to {url} failed: {problem}")
+
+
+def applied_position(replayed: int | None, received: int | None) -> int | None:
+    """Return the position up to which a standby has nothing left to apply.
+
+    Between commits, the primary sends only whole pages, so the last record is usually incomplete.
+    A read that prunes rows can cause that, and an idle primary sends the rest up to 15 s later.
+    """
+    if replayed is None or received is None:
+        return replayed
+    ends_with_page = received % WAL_PAGE_BYTES == 0
+    # Such a record has at most two images of a page.
+    is_within_record = 0 < received - replayed <= 2 * WAL_PAGE_BYTES
+    return received if ends_with_page and is_within_record else replayed
