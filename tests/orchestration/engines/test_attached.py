@@ -25,6 +25,7 @@ from orchestration.engines.base.local import LocalCluster
 from orchestration.engines.etcd.cluster import OURS, EtcdServers
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.replica_check import compare_positions
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.mariadb import number_of
@@ -391,6 +392,63 @@ def test_change_that_was_written_but_not_loaded_is_undone(theirs, monkeypatch):
     finally:
         cluster.stop()
     assert theirs._ask(theirs.leader_url, in_files) == before
+
+
+@pytest.mark.engines("postgres")
+def test_standby_that_has_only_received_a_write_is_behind(theirs, monkeypatch):
+    monkeypatch.setattr("orchestration.engines.base.attached.SETTLE_TIMEOUT_S", 0.0)
+    cluster, late = attached(theirs, follower_urls=()), theirs.nodes[1]
+    cluster.start()
+    try:
+        theirs._ask(late.url, "SELECT pg_wal_replay_pause()")
+        # Both standbys flush this commit before it returns.
+        cluster.set_quorum(FOLLOWERS)
+        theirs._ask(theirs.leader_url, "INSERT INTO quorumeter.kv VALUES ('key', 'value')")
+        states = {replica.url: replica.state for replica in cluster.compare().replicas}
+        assert states[late.node_id] == "behind"
+    finally:
+        theirs._ask(late.url, "SELECT pg_wal_replay_resume()")
+        cluster.stop()
+    wait_until(lambda: len(attached(theirs).counted()) == FOLLOWERS, "it has caught up")
+
+
+@pytest.mark.engines("postgres")
+@pytest.mark.parametrize("is_local", [True, False])
+def test_standby_is_not_behind_by_an_incomplete_record(theirs, is_local):
+    """Until the next commit, the primary sends only the full pages of its log."""
+    cluster = theirs if is_local else attached(theirs, follower_urls=())
+    cross_page = """
+    SELECT pg_logical_emit_message(false, 'test', repeat('x', 8192))
+    WHERE pg_current_wal_insert_lsn() = pg_current_wal_flush_lsn()
+    """
+    replayed = "SELECT (pg_last_wal_replay_lsn() - '0/0')::bigint"
+
+    def is_current_within_record():
+        theirs._ask(theirs.leader_url, cross_page)
+        leader, followers = cluster.positions()
+        is_within_record = theirs._ask(theirs.nodes[1].url, replayed)[0][0] < leader
+        return is_within_record and [position for _, position in followers] == [leader] * FOLLOWERS
+
+    try:
+        wait_until(is_current_within_record, "the standbys count as current", 60)
+        assert compare_positions(cluster).status == "match"
+    finally:
+        if not is_local:
+            cluster.stop()
+
+
+@pytest.mark.engines("mariadb", "mysql")
+def test_existing_replica_whose_applier_has_stopped_is_no_match(theirs):
+    """The primary is idle, so the replica lacks nothing yet."""
+    cluster, url = attached(theirs), theirs.nodes[1].url
+    cluster.start()
+    try:
+        assert cluster.compare().status == "match"
+        theirs._ask(url, "STOP REPLICA SQL_THREAD")
+        assert [replica.state for replica in cluster.compare().replicas] == ["behind", "match"]
+    finally:
+        theirs._ask(url, "START REPLICA")
+        cluster.stop()
 
 
 @pytest.mark.engines("postgres")
