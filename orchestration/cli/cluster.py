@@ -114,7 +114,8 @@ def status(attach_url: str | None, **chosen: Any) -> int:
     """Show the role and replication state of each node.
 
     The output includes the write quorum and each node's log position. The command exits with code
-    2 if a node is unreachable, or if the link from the leader to a follower is down.
+    2 if a node is unreachable, if the link from the leader to a follower is down, or if a
+    follower's replication has stopped.
     """
     from orchestration.commands.cluster import status as status_command
 
@@ -131,7 +132,8 @@ def status(attach_url: str | None, **chosen: Any) -> int:
 def parity(attach_url: str | None, **chosen: Any) -> int:
     """Check that every follower has the leader's data.
 
-    The command waits for the followers to catch up, and names the keys that differ. It exits with
+    The command waits for the followers to apply the leader's earlier writes, including those to
+    your own tables. It then compares Quorumeter's keys, and names those that differ. It exits with
     code 1 if a follower differs although it has caught up, and with code 2 if one stays behind or
     cannot be checked. In an existing cluster of an engine other than kv, it compares only the log
     positions.
