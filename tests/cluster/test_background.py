@@ -1,6 +1,5 @@
 """Background clusters that a supervisor runs: real databases, and an engine of another package."""
 
-import io
 import json
 import os
 import re
@@ -9,7 +8,7 @@ import socket
 import stat
 import subprocess
 import time
-from contextlib import redirect_stderr, redirect_stdout, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -19,7 +18,6 @@ import psycopg
 import pymysql
 import pytest
 
-from orchestration.cli.main import run
 from orchestration.commands.web.controller import Controller
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.background import lookup
@@ -27,7 +25,6 @@ from orchestration.engines.background.messages import Call, Reply, read_record
 from orchestration.engines.background.proxy import ClusterProxy
 from orchestration.engines.base import faults, ownership
 from orchestration.engines.base.operations import change_keys
-from orchestration.engines.base.state import StateFile
 from orchestration.engines.interface.administration import FailoverRequest
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.registry import find
@@ -38,36 +35,12 @@ from orchestration.load.contract.live import Click
 from orchestration.runner.clusters import ask_consent, identify_cluster
 from orchestration.system import processes
 from orchestration.system.network import free_ports
+from tests.cluster.background import execute, state, succeed  # noqa: F401 - a fixture
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.plugin_site import site, with_packages  # noqa: F401 - a fixture
 from tests.cluster.tool import ROOT, rows_of, run_folder
 
 SHORT_SWEEP = ("--trials", "1", "--warmup", "0s", "--duration", "300ms", "--rate", "50", "--quiet")
-
-
-@pytest.fixture
-def state(tool, monkeypatch):
-    """The tool's state file, which this process uses too. Stops what a test has left running."""
-    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tool.home / "state"))
-    state = StateFile(tool.home / "state")
-    yield state
-    if state.path.exists():
-        tool.run("down")
-
-
-def execute(tool, arguments, variables):
-    """Run a command in this process, which is faster, unless it starts other processes."""
-    if variables or arguments[0] in {"up", "sweep"}:
-        return tool.run(*arguments, **variables)
-    with redirect_stdout(io.StringIO()) as stdout, redirect_stderr(io.StringIO()) as stderr:
-        code = run([*map(str, arguments)])
-    return subprocess.CompletedProcess(arguments, code, stdout.getvalue(), stderr.getvalue())
-
-
-def succeed(tool, *arguments, **variables):
-    done = execute(tool, arguments, variables)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return json.loads(done.stdout) if "--json" in arguments else done.stdout
 
 
 def refuse(tool, *arguments, code=2):

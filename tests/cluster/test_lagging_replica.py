@@ -9,8 +9,8 @@ import pymysql
 import pytest
 
 from orchestration.engines.background import lookup
+from tests.cluster.background import execute, state, succeed  # noqa: F401 - a fixture
 from tests.cluster.nodes import wait_until
-from tests.cluster.test_background import execute, state, succeed  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.usefixtures("state")
 

@@ -111,7 +111,7 @@ def test_advice_takes_the_rate_and_the_limits_but_no_sweep_of_another_workload(c
     limits = 'require = "p95<1ms and app_downtime<9s"\nthresholds = ["p50<1s at k=2"]\n'
     file = scenario(LOAD + limits + "load.rate = 40")
     assert run(["advise", file]) == 64
-    assert "did not run the scenario's locustfile" in capsys.readouterr().err
+    assert "not a sweep of the scenario" in capsys.readouterr().err
     assert run(["advise", file, str(sweep), "--json", "--require=p95<9s"]) == 2
     printed = capsys.readouterr()
     conditions = json.loads(printed.out)["conditions"]

@@ -3,14 +3,12 @@
 import os
 import re
 import signal
-from types import SimpleNamespace
 from typing import Any
 
 import httpx
 import pytest
 
 from orchestration.commands.sweep.command import start
-from orchestration.commands.sweep.results import exit_code
 from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.config import limits
 from orchestration.config.request import SweepRequest, to_scenario, with_environment
@@ -35,50 +33,6 @@ pytestmark = pytest.mark.usefixtures("no_charts")
 
 CELL = PlannedTrial(block=1, k=3, seed=42)
 COMPLETE = RunOutcome("complete")
-
-
-def summary(verdict, *stamps):
-    """As much of a summary as decides the exit code."""
-    return SimpleNamespace(
-        verdict=verdict, configurations=[SimpleNamespace(status=s) for s in stamps], thresholds=[]
-    )
-
-
-@pytest.mark.parametrize(("verdict", "code"), [("valid", 0), ("violated", 1), ("unknown", 2)])
-def test_a_complete_sweep_ends_with_its_verdict(verdict, code):
-    """0 valid, 1 violated, 2 unknown."""
-    assert exit_code(summary(verdict, "ok")) == code
-
-
-@pytest.mark.parametrize(
-    ("verdict", "stamps", "code"),
-    [
-        ("valid", ["ok", "ok"], 0),
-        ("valid", ["ok", "saturated"], 2),
-        ("violated", ["invalid"], 1),
-        ("unknown", ["invalid"], 2),
-    ],
-)
-def test_strict_requires_every_configuration_to_be_ok(verdict, stamps, code):
-    """One configuration that is not ok makes a valid sweep unknown; a violation stays one."""
-    assert exit_code(summary(verdict, *stamps), is_strict=True) == code
-
-
-@pytest.mark.parametrize(
-    ("verdict", "statuses", "code"),
-    [
-        ("valid", ["passed"], 0),
-        ("valid", ["passed", "breached", "unknown"], 99),
-        ("valid", ["passed", "unknown"], 2),
-        ("violated", ["breached"], 1),
-        ("unknown", ["breached"], 99),
-    ],
-)
-def test_thresholds_decide_unless_the_data_is_wrong(verdict, statuses, code):
-    """99 if one is breached, 2 if one is undecided, and always 1 if replicas differ."""
-    sweep_summary = summary(verdict, "ok")
-    sweep_summary.thresholds = [SimpleNamespace(status=status) for status in statuses]
-    assert exit_code(sweep_summary) == code
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)

@@ -100,3 +100,25 @@ def test_strict_says_that_it_caused_the_exit_code(tmp_path, capsys):
     assert "--strict" not in capsys.readouterr().err
     assert report_run(folder, RunOutcome("complete"), OutputOptions(is_strict=True)) == 2
     assert "With --strict" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("story", "thresholds", "code", "strict_code"),
+    [
+        (Story(), [], 0, 0),
+        (Story(at_k1="overload"), [], 0, 2),
+        (Story(), ["p99<1s"], 0, 0),
+        (Story(), ["p99<1s", "p99<1s at k=2"], 2, 2),
+        (Story(), ["p99<1s", "p99<1s at k=2", "p99<1ms"], 99, 99),
+        (Story(at_k1="behind"), ["p99<1s"], 2, 2),
+        (Story(at_k1="behind"), ["p99<1ms"], 99, 99),
+        (Story(at_k1="differs"), ["p99<1us"], 1, 1),
+    ],
+)
+def test_violation_goes_before_a_breach_and_that_before_a_doubt(
+    story, thresholds, code, strict_code
+):
+    run = run_of(story)
+    scenario = run.manifest.scenario | {"thresholds": thresholds}
+    summary = summarise(replace(run, manifest=replace(run.manifest, scenario=scenario)))
+    assert (exit_code(summary), exit_code(summary, is_strict=True)) == (code, strict_code)
