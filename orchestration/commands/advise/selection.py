@@ -405,16 +405,17 @@ def _gives_answer(outcome: Outcome) -> bool:
 
     An overload and replicas that differ are answers too, which no quieter sweep may hide.
     """
-    if outcome.has(Status.REPLICAS_DIFFER):
+    behind = outcome.at(Status.OVERLOAD, Status.BACKLOG)
+    if outcome.has(Status.REPLICAS_DIFFER) or any(each.k for each in behind):
         return True
     if outcome.has(Status.FOLLOWER_MISSING, Status.TOO_FEW_REQUESTS, Status.NOISY):
         return False
-    sweep, behind = outcome.sweep, outcome.at(Status.OVERLOAD, Status.BACKLOG)
+    sweep = outcome.sweep
     statistic = "mean" if sweep.request else "p50"  # which the memo states
     compared = [each for each in sweep.configurations if each is not sweep.baseline_of(each)]
     for configuration in compared:
         added = sweep.result_at(configuration).added_ms.get(statistic)
-        if configuration not in behind and not (added and added.is_conclusive):
+        if added is None or not added.is_conclusive:
             return False
     return bool(compared) and not outcome.doubt_about_wait
 

@@ -36,6 +36,8 @@ from tests.orchestration.commands.advise.rehearsed import (
     STUCK,
     rehearsal_of,
 )
+from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
+from tests.orchestration.commands.sweep.troubled import TROUBLES
 from tests.orchestration.report import simulated, simulated_custom
 
 SHOP = simulated_custom.LOCUSTFILE | {"app": "./shop"}
@@ -124,6 +126,12 @@ def test_newest_sweep_with_a_clear_cost_counts_even_if_that_is_marked(reports, a
     result = answer()
     assert result.advice["options"][1]["price"]["added_ms"]["p50"]["mark"] == "*"
     assert (result.code, result.advice["runs"]) == (0, [newer])
+
+
+def test_no_older_sweep_hides_an_overload_that_left_a_follower_behind(reports, answer):
+    scheduled(reports, 10)
+    newer = scheduled(reports, 20, dict.fromkeys((1, 2), BACKLOG | TROUBLES["behind"]))
+    assert (answer().code, answer().advice["runs"]) == (99, [newer])
 
 
 def test_run_that_alone_saw_todays_k_is_not_skipped(reports, answer):
