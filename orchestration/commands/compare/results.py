@@ -302,7 +302,8 @@ def _doubts(outcomes: Mapping[str, Outcome]) -> Iterator[str]:
     # Short trials can have nearly the same latencies, however much the backlog would add later.
     in_base = outcomes["BASE"].at(Status.OVERLOAD, Status.BACKLOG, Status.FULL_MACHINE)
     in_new = outcomes["NEW"].at(Status.BACKLOG)
-    if quorums := {each.k for each in in_new} - {each.k for each in in_base}:
+    kept_up = {each.key for each in outcomes["BASE"].sweep.configurations if each not in in_base}
+    if quorums := {each.k for each in in_new if each.key in kept_up}:
         yield f"Only NEW had a growing backlog at k={format_quorums(quorums)}."
 
 

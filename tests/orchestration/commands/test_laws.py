@@ -171,6 +171,14 @@ def test_laws_hold_for_a_comparison_with_a_healthy_sweep(story):
     check_comparison(run_of(Story(story.workload)), run_of(story))
 
 
+def test_comparison_does_not_pass_a_backlog_where_base_had_none():
+    base, new = run_of(Story("tasks")), run_of(Story("tasks", at_k1="backlog"))
+    assert "Only NEW had a growing backlog at k=1." in compare(base, new).sentence
+    only_k0 = replace(base, rows=[row for row in base.rows if not row.k])
+    codes = [comparing.exit_code(compare(each, new)) for each in (base, new, only_k0)]
+    assert codes == [2, 0, 0]
+
+
 @pytest.mark.parametrize("workload", ["writes", "tasks", "users"])
 @pytest.mark.parametrize("trouble", ["", "busy"])
 def test_healthy_sweep_still_gets_its_answers(workload, trouble):
