@@ -9,13 +9,20 @@ from collections.abc import Sequence
 from statistics import fmean
 
 from orchestration.analysis.stats import NS_PER_MS, level_of
+from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.findings.pooled import pooled
 from orchestration.runs.records import TrialRow, response_histogram
 
 
-def with_stalls_ms(trials: Sequence[TrialRow], statistic: str, measured_ms: float) -> float:
-    """Return the statistic as if each request that was left out had waited for a whole stall."""
-    share = fmean(map(_share_left_out, trials))
+def share_left_out(trials: Sequence[TrialRow]) -> float:
+    """Return the share of the requests that stalls have held back. The trials need all names."""
+    return fmean(map(_share_in_trial, trials))
+
+
+def with_stalls_ms(
+    trials: Sequence[TrialRow], statistic: str, measured_ms: float, share: float
+) -> float:
+    """Return the statistic as if a further share of requests had each waited for a whole stall."""
     if not share or statistic == "max":
         return measured_ms
     stall_ms = max(row.stall_ms for row in trials)
@@ -30,14 +37,14 @@ def with_stalls_ms(trials: Sequence[TrialRow], statistic: str, measured_ms: floa
     return max(measured_ms, min(higher.value, stalled_ms) if higher else stalled_ms)
 
 
-def _share_left_out(row: TrialRow) -> float:
+def _share_in_trial(row: TrialRow) -> float:
     if not row.stall_ms:
         return 0.0
     if row.rate:
         return 1 - row.samples / max(row.offered, row.samples, 1)
     # A trial records only its longest stall, but each stall leaves a slow request per user.
-    part = row.operations.get(row.operation)
-    counts = response_histogram(part).items() if part and part.ok else ()
+    parts = [part for name, part in row.operations.items() if name != ALL_REQUESTS and part.ok]
+    counts = [bucket for part in parts for bucket in response_histogram(part).items()]
     slow_ns = sum(ns * count for ns, count in counts if ns >= row.stall_ms * NS_PER_MS / 2)
     stalled_ms = max(row.stall_ms, slow_ns / NS_PER_MS / (row.users or 1))
     measured_ms = 1_000 * (row.measured_s or row.duration_s)

@@ -21,7 +21,7 @@ from orchestration.config.thresholds import (
 from orchestration.findings.figure import TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.findings.keeping_up import has_backlog
 from orchestration.findings.latencies import latency_figure, origin_of, why_not_measured
-from orchestration.findings.stalls import with_stalls_ms
+from orchestration.findings.stalls import share_left_out, with_stalls_ms
 from orchestration.findings.validity import has_valid_counts, with_headline
 from orchestration.findings.wording import labels, listed
 from orchestration.runs.reasons import Code, Reason
@@ -158,6 +158,7 @@ def _why_absent(wanted: Sequence[int], measured: set[int]) -> str:
 
 def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]) -> Check:
     obstacle, details = str(configuration.status), configuration.reason
+    stalled_share = share_left_out(trials)
     if threshold.is_response_time:
         name = threshold.quantity
         operation = threshold.subject or configuration.operation
@@ -174,7 +175,8 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
         if figure is None and has_valid_counts(trials):
             obstacle, details = "no data", Reason(Code.NONE_FINISHED).describe()
     status = figure.check(threshold.is_met_by) if figure else "unknown"
-    if figure and status == "passed" and (code := _objection(threshold, figure, trials)):
+    code = _objection(threshold, figure, trials, stalled_share) if figure else None
+    if figure and status == "passed" and code:
         reason = Reason(code)
         figure = Figure(figure.value, None, UNRELIABLE, [reason], figure.origin)
         status, obstacle, details = "unknown", _OBJECTIONS[code], reason.describe()
@@ -184,12 +186,15 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
     return replace(check, measured=figure.value, ci95=figure.ci95)
 
 
-def _objection(threshold: Threshold, figure: Figure, trials: Sequence[TrialRow]) -> Code | None:
+def _objection(
+    threshold: Threshold, figure: Figure, trials: Sequence[TrialRow], stalled_share: float
+) -> Code | None:
     """Return what the run reports against a pass, although the figure meets the limit."""
     if threshold.is_response_time:
         if has_backlog(trials) and not threshold.is_met_by(math.inf):
             return Code.GROWING_BACKLOG
-        if not threshold.is_met_by(with_stalls_ms(trials, threshold.quantity, figure.bounds.most)):
+        most_ms = with_stalls_ms(trials, threshold.quantity, figure.bounds.most, stalled_share)
+        if not threshold.is_met_by(most_ms):
             return Code.STALL_LEFT_OUT
     if threshold.quantity == "rate" and has_backlog(trials):
         # With random arrivals, a trial that falls behind can still exceed the planned rate.

@@ -10,7 +10,7 @@ from orchestration.analysis import stats
 from orchestration.findings.configurations import configurations_of
 from orchestration.findings.keeping_up import kept_up
 from orchestration.findings.threshold_results import evaluate_all, finding
-from orchestration.runs.records import TrialRow
+from orchestration.runs.records import OperationRow, TrialRow
 from tests.orchestration.commands.sweep.troubled import Story, run_of
 from tests.orchestration.report import simulated
 
@@ -76,6 +76,16 @@ def test_stall_matters_only_if_it_could_change_the_answer(text, status):
     result = result_of(text, closed_loop(20, 1_000, 1))
     assert result.status == status
     assert (finding(result) == "stall at k=1") == (status == "unknown")
+
+
+def test_stalls_count_for_a_request_that_few_users_were_waiting_for():
+    rows = closed_loop(20, 300, 3)
+    quick = simulated.histogram_of([20] * 100).encode()
+    read = OperationRow(ok=100, histograms={"response": quick, "service": quick})
+    rows = [
+        msgspec.structs.replace(row, operations=row.operations | {"read": read}) for row in rows
+    ]
+    assert finding(result_of("p95 of read < 100ms", rows)) == "stall at k=1"
 
 
 @pytest.mark.parametrize(("unsent", "status"), [(0, "passed"), (30, "unknown")])
