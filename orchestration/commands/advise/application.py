@@ -198,10 +198,9 @@ def _rehearsed(found: FailoverAnswer, results: Sequence[FaultResult]) -> Iterato
     yield f"In a local rehearsal, it {', and '.join(clauses)}."
     if found.checked_writes:
         yield f"Checked writes: {rehearsals.writes_in_words(results)}."
-    tests = [test for result in results for test in result.requirements]
-    unmet = {test.text for test in tests if test.result != "passed"}
-    if met := dict.fromkeys(code(test.text) for test in tests if test.text not in unmet):
-        yield f"It met {series([*met])} there."
+    limits = rehearsals.limits_tested(results)
+    if met := [code(text) for text, result in limits.items() if result == "passed"]:
+        yield f"It met {series(met)} there."
     apps = [each.drill.application for each in results if each.drill and not found.failed]
     for caution in rarely_confirmed(kind for app in apps if app for kind in app.kinds):
         yield caution.cause

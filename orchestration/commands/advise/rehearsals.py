@@ -12,6 +12,7 @@ from orchestration.commands.advise.summary import RehearsedFault, UnpassedRehear
 from orchestration.commands.rehearsal import write_sentences
 from orchestration.commands.rehearsal.records import CheckedWrites
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
+from orchestration.config.thresholds import ThresholdStatus
 from orchestration.report.markup import code, literal
 from orchestration.text import count, exact, seconds, series
 
@@ -44,13 +45,26 @@ def unpassed(runs: Sequence[RehearsalSummary]) -> Iterator[UnpassedRehearsal]:
 
 
 def is_failure(result: FaultResult, k: int) -> bool:
+    return bool(_failures(result, k))
+
+
+def _failures(result: FaultResult, k: int) -> set[str]:
     """The database's loss at k=0 is expected, and is the reason for a quorum."""
-    return (
-        result.has_failed
-        or result.has_unexpected_writes
-        or bool(result.lost and k)
-        or any(test.result == "breached" for test in result.requirements)
-    )
+    failures = {test.text for test in result.requirements if test.result == "breached"}
+    if result.has_failed:
+        failures.add("recovery")
+    if result.has_unexpected_writes:
+        failures.add("application's writes")
+    if result.lost and k:
+        failures.add("database's writes")
+    return failures
+
+
+def replaces(newer: FaultResult, older: FaultResult, k: int) -> bool:
+    """A pass replaces any result. A failure replaces one only if it repeats all that went wrong."""
+    if newer.fault != older.fault or not has_answer(newer, k):
+        return False
+    return not is_failure(newer, k) or _failures(older, k) <= _failures(newer, k)
 
 
 def has_answer(result: FaultResult, k: int) -> bool:
@@ -60,6 +74,24 @@ def has_answer(result: FaultResult, k: int) -> bool:
 
 def _is_inconclusive(result: FaultResult) -> bool:
     return result.is_undecided or any(test.result == "unknown" for test in result.requirements)
+
+
+def limits_tested(results: Sequence[FaultResult]) -> dict[str, ThresholdStatus]:
+    """Return the result of each limit. It has passed only if it did so in every fault.
+
+    A fault that an interrupted rehearsal did not reach counts unless another has tested it.
+    """
+    tested = [result for result in results if result.outcome != "not-tested"]
+    tested += [result for result in results if all(result.fault != each.fault for each in tested)]
+    by_fault = [{test.text: test.result for test in result.requirements} for result in tested]
+    outcomes: dict[str, ThresholdStatus] = {}
+    for text in (text for tests in by_fault for text in tests):
+        found = {tests.get(text) for tests in by_fault}
+        if "breached" in found:
+            outcomes[text] = "breached"
+        else:
+            outcomes[text] = "passed" if found == {"passed"} else "unknown"
+    return outcomes
 
 
 def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:

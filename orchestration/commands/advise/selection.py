@@ -44,7 +44,7 @@ from orchestration.commands.advise.joining import (
     why_other_workload,
 )
 from orchestration.commands.advise.load import deciding_sweep, is_users_own
-from orchestration.commands.advise.rehearsals import has_answer
+from orchestration.commands.advise.rehearsals import replaces
 from orchestration.commands.advise.stored import (
     AnyRun,
     CostRun,
@@ -592,16 +592,21 @@ def _has_results(run: RehearsalSummary) -> bool:
 def _standing_results(
     run: RehearsalSummary, newer: Sequence[RehearsalSummary]
 ) -> list[FaultResult]:
-    """A newer pass or failure of the same fault, k, locustfile and ``--app`` replaces a result.
+    """Only a pass of the same fault, k, locustfile and ``--app`` ends a failure.
 
-    An inconclusive result replaces none, and nothing replaces the database's loss of a write.
+    An inconclusive result replaces no other, and nothing replaces the database's loss of a write.
     """
-    replaced = set()
-    for other in newer:
-        is_same_application = other.app == run.app and _is_same_file(other.workload, run.workload)
-        if other.k == run.k and is_same_application:
-            replaced |= {result.fault for result in other.faults if has_answer(result, other.k)}
-    return [result for result in run.faults if result.lost or result.fault not in replaced]
+    repeats = [
+        result
+        for other in newer
+        if (other.k, other.app) == (run.k, run.app) and _is_same_file(other.workload, run.workload)
+        for result in other.faults
+    ]
+    return [
+        result
+        for result in run.faults
+        if result.lost or not any(replaces(repeat, result, run.k) for repeat in repeats)
+    ]
 
 
 def _why_other_application(run: RehearsalSummary, subject: Subject) -> Obstacle | None:

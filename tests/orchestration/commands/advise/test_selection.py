@@ -7,6 +7,7 @@ import shlex
 import shutil
 import tempfile
 from functools import cache
+from itertools import takewhile
 from pathlib import Path
 
 import msgspec
@@ -183,22 +184,30 @@ rehearsals = st.lists(
 
 @given(rehearsals)
 def test_rehearsals_follow_a_simple_model(newest_first):
-    """The application's newest answer counts, and an undecided result after it leaves it open."""
+    """Everything since the application's last pass counts."""
     runs = [
         replace(rehearsal_of(number, [RESULTS[name]], shop().manifest.custom), **DIFFERENCES[other])
         for number, (name, other) in enumerate(newest_first)
     ]
     own = [name for name, other in newest_first if not other and name != "not tested"]
-    last_answer = next((name for name in own if name != "undecided"), None)
+    since_pass = {*takewhile(lambda name: name != "passed", own)}
     advice, skipped = advice_with_limit(runs)
     expected = 0 if own[:1] == ["passed"] else 2
-    assert decide(advice).exit_code == (99 if last_answer == "breached" else expected)
+    assert decide(advice).exit_code == (99 if "breached" in since_pass else expected)
     is_no = advice.answers["postgres"].failover.answer == "missed"
-    assert is_no == (last_answer in {"breached", "stuck"})
+    assert is_no == bool(since_pass & {"breached", "stuck"})
 
     alone, _ = advice_with_limit([each for each in runs if each.run not in skipped])
     assert (alone.chosen, alone.answers) == (advice.chosen, advice.answers)
     assert decide(alone).exit_code == decide(advice).exit_code
+
+
+@pytest.mark.parametrize("crash", [CRASH, RESULTS["not tested"]])
+def test_limit_that_one_fault_has_not_tested_is_undecided(crash):
+    other = replace(PASSED, fault="one-standby")
+    faults = [[crash], [other, RESULTS["breached"]]] if crash is CRASH else [[other, crash]]
+    runs = [rehearsal_of(n, each, shop().manifest.custom) for n, each in enumerate(faults)]
+    assert decide(advice_with_limit(runs)[0]).cause is Cause.UNDECIDED_IN_REHEARSAL
 
 
 def test_application_that_never_recovered_does_not_meet_the_requirements():
