@@ -6,7 +6,7 @@ address. Sweeps and estimates give the *cost* of k. An incomplete sweep is never
 1. `_choose_subjects`: **the subject** is at most one cluster per engine. Named folders decide it,
    or else the sweeps of the scenario. Otherwise it is the cluster whose cost was measured last.
    An existing cluster goes before the local ones of every engine, except that a built-in store on
-   loopback does not go before newer local runs. If an engine has only local sweeps, they stand in
+   loopback does not go before a newer local sweep. If an engine has only local sweeps, they stand in
    for its last drilled cluster of that size, which then counts as existing.
 2. `_choose_runs`: **its runs** are one sweep or estimate, the drills with an outage, one search,
    one chaos outcome per k, and the rehearsals with the locustfile of the sweep or of a drill. A
@@ -104,7 +104,7 @@ _OUTWEIGHED: Final = Obstacle(Why.OUTRANKED, "an older run lost data, or has mor
 _NO_FAULT: Final = Obstacle(Why.UNUSABLE, "no fault was completed")
 _NOT_OF_SCENARIO: Final = Obstacle(Why.UNUSABLE, "it is not a sweep of the scenario")
 _EARLIER_PRACTICE: Final = Obstacle(
-    Why.OTHER_CLUSTER, "it ran on the built-in store on this machine, and local runs are newer"
+    Why.OTHER_CLUSTER, "it ran on the built-in store on this machine, and a local sweep is newer"
 )
 _ONLY_ONE_COST: Final = "Pass only one sweep or estimate per engine."
 SUPERSEDED: Final = Obstacle(Why.SUPERSEDED, "newer runs take precedence")
@@ -242,14 +242,15 @@ def _choose_subjects(runs: _Runs, scenario: SweepRequest | None) -> list[Subject
     """Return the clusters that the memo is about: at most one per engine."""
     for path, run in runs.costs().items():
         runs.admit(path, _why_no_writes(run) or _why_incomplete(run))
-    if scenario and not runs.is_named:
+    if runs.is_named:
+        return _clusters(runs)
+    if scenario:
         _skip_other_scenarios(runs, scenario)
-    if not runs.is_named:
-        _skip_earlier_practice(runs)
-    engines = dict.fromkeys(origin.engine for origin in reversed(runs.origins.values()))
-    subjects = [_cluster_of(engine, runs) for engine in engines]
-    if not runs.is_named:
-        subjects = _preferred(subjects, runs, scenario)
+    subjects = _preferred(_clusters(runs), runs, scenario)
+    if _is_earlier_practice(subjects, runs):
+        practice = [path for path, origin in runs.origins.items() if _is_practice(origin)]
+        runs.skipped |= dict.fromkeys(practice, _EARLIER_PRACTICE)
+        subjects = _preferred(_clusters(runs), runs, scenario)
     advised = {subject.engine for subject in subjects}
     for path, origin in runs.origins.items():
         if advised and origin.engine not in advised:
@@ -278,18 +279,26 @@ def _is_sweep_of(scenario: SweepRequest, run: CostRun) -> bool:
     return custom is not None and (has_name or normpath(custom.path) == normpath(locustfile))
 
 
-def _skip_earlier_practice(runs: _Runs) -> None:
-    """Skip the runs on a built-in store on loopback that are older than a usable local run."""
-    swept_locally = {
-        runs.origins[path].engine for path in runs.costs() if not runs.origins[path].url
-    }
-    is_older = False
+def _is_earlier_practice(subjects: Sequence[Subject], runs: _Runs) -> bool:
+    """Whether only a built-in store on loopback displaces a local sweep, which is newer than it."""
+    if not all(subject.history and _is_practice(subject.history[0]) for subject in subjects):
+        return False
+    costs = runs.costs()
     for path, origin in runs.origins.items():
-        if not origin.url and origin.engine in swept_locally and path not in runs.skipped:
-            is_older = True
-        is_practice = recorded_engine(origin.engine).is_for_practice
-        if is_older and is_practice and is_on_this_machine(origin.url):
-            runs.admit(path, _EARLIER_PRACTICE)
+        if _is_practice(origin):
+            return False
+        if path in costs and not origin.url:
+            return not any(costs[path] is subject.cost for subject in subjects)
+    return False
+
+
+def _is_practice(origin: Origin) -> bool:
+    return recorded_engine(origin.engine).is_for_practice and is_on_this_machine(origin.url)
+
+
+def _clusters(runs: _Runs) -> list[Subject]:
+    engines = dict.fromkeys(origin.engine for origin in reversed(runs.origins.values()))
+    return [_cluster_of(engine, runs) for engine in engines]
 
 
 def _cluster_of(engine: str, runs: _Runs) -> Subject:

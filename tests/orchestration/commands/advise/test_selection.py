@@ -82,6 +82,14 @@ def test_built_in_store_on_loopback_does_not_outrank_newer_local_runs(reports, a
     assert (numbers(answer().advice["runs"]), answer().skipped) == (numbers(local), {lab})
     again = store_sweep(reports, "http://127.0.0.1:8000")
     assert answer().advice["runs"][0] == again
+    store_chaos(reports)  # it stands in for the lab's failovers
+    assert answer().advice["runs"][0] == again
+
+
+def test_skipped_local_sweep_does_not_displace_the_lab(reports, answer):
+    used = {store_sweep(reports, "http://127.0.0.1:8000"), reports.estimate()}
+    store_sweep(reports)
+    assert {*answer().advice["runs"]} == used
 
 
 def test_built_in_store_on_another_host_still_does(reports, answer):
