@@ -115,7 +115,8 @@ class Subject:
     """The runs that are used for one engine.
 
     Attributes:
-        cost: the sweep or the estimate: after step 1 the newest, and after step 2 the best.
+        latest_cost: the sweep or the estimate that made this cluster the subject.
+        cost: the best one of that cluster.
         chaos: each has only the outcomes that are used, so that no two have the same k.
         standing_rehearsals: every rehearsal, used or not, without the results that newer ones have
             replaced. The memo reports their bad news.
@@ -127,6 +128,7 @@ class Subject:
     """
 
     engine: str
+    latest_cost: CostRun | None = None
     cost: CostRun | None = None
     search: SearchRun | None = None
     chaos: list[ChaosSummary] = field(default_factory=list)
@@ -288,7 +290,7 @@ def _is_earlier_practice(subjects: Sequence[Subject], runs: _Runs) -> bool:
         if _is_practice(origin):
             return False
         if path in costs and not origin.url:
-            return not any(costs[path] is subject.cost for subject in subjects)
+            return not any(costs[path] is subject.latest_cost for subject in subjects)
     return False
 
 
@@ -310,7 +312,7 @@ def _cluster_of(engine: str, runs: _Runs) -> Subject:
     if costs := runs.costs(engine):
         existing = [path for path in costs if runs.origins[path].url]
         latest = (existing or [*costs])[0]
-        subject.cost = costs[latest]
+        subject.latest_cost = costs[latest]
         subject.history = runs.history_of(latest)
     if not subject.history:
         subject.history = _drilled_cluster(subject, runs)
@@ -319,7 +321,9 @@ def _cluster_of(engine: str, runs: _Runs) -> Subject:
 
 def _drilled_cluster(subject: Subject, runs: _Runs) -> list[Origin]:
     for path, drill in runs.remaining(subject.engine, Drill).items():
-        if runs.is_named or not (_why_uneventful(drill) or _why_other_size(drill, subject.cost)):
+        if runs.is_named or not (
+            _why_uneventful(drill) or _why_other_size(drill, subject.latest_cost)
+        ):
             return runs.history_of(path)
     return []
 
@@ -331,13 +335,13 @@ def _preferred(
 
     Instead of the local ones, return the cluster of a drill that is newer than all their sweeps.
     """
-    with_cost = [subject for subject in subjects if subject.cost]
+    with_cost = [subject for subject in subjects if subject.latest_cost]
     if existing := [subject for subject in with_cost if subject.history]:
         return existing
     if scenario and any(_is_sweep_of(scenario, run) for run in runs.costs().values()):
         return with_cost
     for path, run in runs.all.items():
-        if any(run is subject.cost for subject in with_cost):
+        if any(run is subject.latest_cost for subject in with_cost):
             break
         if isinstance(run, Drill) and path not in runs.skipped and not _why_uneventful(run):
             return [Subject(runs.origins[path].engine, history=runs.history_of(path))]
@@ -360,7 +364,7 @@ def _choose_runs(runs: _Runs, subject: Subject, rate_per_s: float | None) -> Non
 
 def _choose_cost(runs: _Runs, subject: Subject, rate_per_s: float | None) -> None:
     """Use the sweep or estimate of the highest `_Quality`, and the newest of equal ones."""
-    costs, latest = runs.costs(subject.engine), subject.cost
+    costs, latest = runs.costs(subject.engine), subject.latest_cost
     if latest is None:
         runs.skipped |= dict.fromkeys(costs, _LOCAL)
         return

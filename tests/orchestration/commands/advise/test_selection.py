@@ -144,9 +144,17 @@ def test_no_older_sweep_hides_an_overload_that_left_a_follower_behind(reports, a
 
 
 def test_run_that_alone_saw_todays_k_is_not_skipped(reports, answer):
+    older = reports.sweep(quorum=0)
     sweep, estimate = reports.sweep(quorum=0), reports.estimate(quorum=2)
     result = answer()
-    assert (result.k, result.advice["runs"], result.skipped) == (2, [sweep, estimate], set())
+    assert (result.k, result.advice["runs"], result.skipped) == (2, [sweep, estimate], {older})
+
+
+def test_run_that_alone_decides_the_subject_is_not_skipped(reports, answer):
+    sweep = reports.sweep(quorum=0)
+    reports.sweep(url=OTHER_URL, cluster_id="8", quorum=2)
+    estimate = reports.estimate(quorum=0)
+    assert (answer().k, answer().advice["runs"]) == (1, [sweep, estimate])
 
 
 @cache
