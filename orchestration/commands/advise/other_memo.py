@@ -2,21 +2,26 @@
 
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from orchestration.commands.advise.history import history_of, origins_of
 from orchestration.commands.advise.selection import Selection, Why, select
 from orchestration.commands.advise.stored import AnyRun, origin_of
 
+ELSEWHERE: Final = frozenset({Why.OTHER_CLUSTER, Why.UNPROVEN_CLUSTER})
+
 
 def newer_run_elsewhere(newest_first: Mapping[Path, AnyRun], selection: Selection) -> Path | None:
     """Return the newest run of another cluster, unless the subject has a newer one."""
-    own = {origin.run for subject in selection.subjects for origin in subject.history}
-    own |= {origin_of(subject.cost).run for subject in selection.subjects if subject.cost}
+    existing = {origin.run for subject in selection.subjects for origin in subject.history}
+    costs = [subject.latest_cost for subject in selection.subjects]
     for path, run in newest_first.items():
-        if origin_of(run).run in own or not own:
-            break
         obstacle = selection.skipped.get(path)
-        if obstacle and obstacle.why in {Why.OTHER_CLUSTER, Why.UNPROVEN_CLUSTER}:
+        if origin_of(run).run in existing or any(run is cost for cost in costs):
+            break
+        if obstacle is None and not existing:  # a local subject includes chaos runs and others
+            break
+        if obstacle and obstacle.why in ELSEWHERE:
             return path
     return None
 
@@ -24,7 +29,7 @@ def newer_run_elsewhere(newest_first: Mapping[Path, AnyRun], selection: Selectio
 def runs_for_memo_on(
     wanted: Path, newest_first: Mapping[Path, AnyRun], rate_per_s: float | None
 ) -> list[Path]:
-    """Return the runs of a memo that uses this one, oldest first; none if there is no such memo."""
+    """Return the runs of a memo on this run's cluster, oldest first; none without such a memo."""
     origins = origins_of(newest_first)
     history = history_of(origins[wanted], origins.values()) if origins[wanted].url else []
     candidates = {
@@ -33,6 +38,6 @@ def runs_for_memo_on(
         if origin.engine == origins[wanted].engine and (origin in history or not origin.url)
     }
     subjects, skipped = select(candidates, is_named=False, rate_per_s=rate_per_s)
-    if not subjects or wanted in skipped:
+    if not subjects or (wanted in skipped and skipped[wanted].why in ELSEWHERE):
         return []
     return [path for path in reversed(candidates) if path not in skipped]

@@ -101,6 +101,9 @@ _NO_STAND_IN: Final = Obstacle(
 )
 _OUTDATED: Final = Obstacle(Why.OUTRANKED, "the service's replication has changed since")
 _OUTWEIGHED: Final = Obstacle(Why.OUTRANKED, "an older run lost data, or has more failovers")
+_SECOND_CHAOS: Final = Obstacle(
+    Why.SUPERSEDED, "another chaos run has each of its k", "Pass only one of them."
+)
 _NO_FAULT: Final = Obstacle(Why.UNUSABLE, "no fault was completed")
 _NOT_OF_SCENARIO: Final = Obstacle(Why.UNUSABLE, "it is not a sweep of the scenario")
 _EARLIER_PRACTICE: Final = Obstacle(
@@ -528,8 +531,8 @@ def _choose_chaos(runs: _Runs, subject: Subject) -> None:
             _add_outcomes(runs, path, run, subject)
     used = {run.run for run in subject.chaos}
     for path, run in runs.remaining(subject.engine, ChaosSummary).items():
-        if run.run not in used:
-            runs.admit(path, _OUTWEIGHED)
+        if run.outcomes and run.run not in used:
+            runs.admit(path, _SECOND_CHAOS if runs.is_named else _OUTWEIGHED)
 
 
 def _why_other_chaos(run: ChaosSummary, origin: Origin, subject: Subject) -> Obstacle | None:
@@ -546,15 +549,12 @@ def _add_outcomes(runs: _Runs, path: Path, run: ChaosSummary, subject: Subject) 
     for outcome in run.outcomes:
         part = replace(run, outcomes=[outcome])
         newer = used.get(outcome.k)
-        if newer and runs.is_named:
-            clause = f"it is a second chaos run of {run.engine} at k={outcome.k}"
-            runs.admit(path, Obstacle(Why.SUPERSEDED, clause, "Pass only one."))
         if newer is None or _outweighs(part, newer):
             used[outcome.k] = part
             is_used = True
     subject.chaos = [*used.values()]
-    if not is_used:
-        runs.admit(path, SUPERSEDED)
+    if run.outcomes and not is_used:
+        runs.admit(path, _SECOND_CHAOS if runs.is_named else SUPERSEDED)
 
 
 def _why_unusual(run: ChaosSummary, newest_first: Mapping[Path, ChaosSummary]) -> Obstacle | None:

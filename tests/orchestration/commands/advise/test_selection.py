@@ -116,13 +116,22 @@ def test_output_begins_with_the_newer_run_and_the_command_for_its_memo(
     words = ["advise", ".", "--quiet", "--require", "lost=0"]
     monkeypatch.setattr("sys.argv", ["quorumeter", *words])
     run(words)
-    first, second, command = capsys.readouterr().err.splitlines()[:3]
+    first, second, *_, command = capsys.readouterr().err.splitlines()
     assert first == f"Skipped {Path(newer[0])}: it ran on a local cluster."
     assert "newer" in second
     assert run(shlex.split(command.replace("\\", "/"))[1:]) == 0
     advice = json.loads(Path("advice/advice.json").read_bytes())
     assert numbers(advice["runs"]) == numbers(newer)
     assert len(advice["conditions"]["requirements"]) == 1
+
+
+def test_no_newer_run_is_announced_if_the_newest_is_used(reports, capsys, monkeypatch):
+    store_sweep(reports)
+    write_losses(reports.root / reports._name("chaos"), followers=3)
+    store_chaos(reports)
+    monkeypatch.chdir(reports.root)
+    conclusions([])
+    assert capsys.readouterr().err == ""
 
 
 # --- its runs -------------------------------------------------------------------------------------
