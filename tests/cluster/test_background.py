@@ -35,11 +35,12 @@ from orchestration.load.contract.live import Click
 from orchestration.runner.clusters import ask_consent, identify_cluster
 from orchestration.system import processes
 from orchestration.system.network import free_ports
-from tests.cluster.background import execute, state, succeed  # noqa: F401 - a fixture
+from tests.cluster.background import execute, state, succeed
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.plugin_site import site, with_packages  # noqa: F401 - a fixture
 from tests.cluster.tool import ROOT, rows_of, run_folder
 
+__all__ = ["state"]
 SHORT_SWEEP = ("--trials", "1", "--warmup", "0s", "--duration", "300ms", "--rate", "50", "--quiet")
 
 

@@ -9,9 +9,10 @@ import pymysql
 import pytest
 
 from orchestration.engines.background import lookup
-from tests.cluster.background import execute, state, succeed  # noqa: F401 - a fixture
+from tests.cluster.background import execute, state, succeed
 from tests.cluster.nodes import wait_until
 
+__all__ = ["state"]
 pytestmark = pytest.mark.usefixtures("state")
 
 CREATE = "CREATE TABLE quorumeter.orders (id int PRIMARY KEY)"

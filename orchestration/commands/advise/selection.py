@@ -6,8 +6,8 @@ address. Sweeps and estimates give the *cost* of k. An incomplete sweep is never
 1. `_choose_subjects`: **the subject** is at most one cluster per engine. Named folders decide it,
    or else the sweeps of the scenario. Otherwise it is the cluster whose cost was measured last.
    An existing cluster goes before the local ones of every engine, except that a built-in store on
-   loopback does not go before a newer local sweep. If an engine has only local sweeps, they stand in
-   for its last drilled cluster of that size, which then counts as existing.
+   loopback does not go before a newer local sweep. If an engine has only local sweeps, they stand
+   in for its last drilled cluster of that size, which then counts as existing.
 2. `_choose_runs`: **its runs** are one sweep or estimate, the drills with an outage, one search,
    one chaos outcome per k, and the rehearsals with the locustfile of the sweep or of a drill. A
    local search or chaos run can stand in for an existing cluster of the same size.
