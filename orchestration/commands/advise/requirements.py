@@ -161,12 +161,16 @@ class _Checker:
         self._option, self._advice, self._reasons = option, advice, reasons
         self._coverage, self._facts = coverage, facts_of(option, advice)
         self._has_lost_in_drill = any(observation.is_loss for observation in option.drilled)
-        # After a loss despite synchronous replication, the guarantees support no k.
+        self._zones = advice.zones.get(option.engine, {})
+        self._leaving_zone = leaving_zone(policy_of(option, advice).engine, self._zones, option.ack)
+        # After a loss despite synchronous replication, the guarantees support no k. However, they
+        # predict that chaos loses writes whose copies are all in the leader's zone.
         self._refuting_sources = {
             observation.source
             for other in advice.options_of(option.engine)
             for observation in other.observations
             if observation.is_loss and other.k > 0
+            if observation.source is not Source.CHAOS or other.k >= self._leaving_zone
         }
 
     def check_users_rate(self) -> _Check | None:
@@ -223,14 +227,14 @@ class _Checker:
         The same goes for its zone, even if the test lost nothing, because other followers may lag.
         """
         option = self._option
-        zones = self._advice.zones.get(self._option.engine, {})
         if self._has_lost_in_drill:
             return _Check(MISSED, LOST_IN_DRILL)
-        if 0 < option.k < leaving_zone(policy_of(option, self._advice).engine, zones, option.ack):
+        if 0 < option.k < self._leaving_zone:
+            zone = literal(self._zones["leader"])
             return _Check(
                 MISSED,
-                f"all copies of a write can be in zone {literal(zones['leader'])}, so a failure of "
-                "that zone can lose it",
+                f"all copies of a write can be in zone {zone}, so a failure of that zone can lose "
+                "it",
             )
         if any(observation.is_loss or observation.losing for observation in option.observations):
             return _Check(MISSED, "acknowledged writes were lost")

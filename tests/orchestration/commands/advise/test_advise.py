@@ -646,6 +646,18 @@ def test_zones_that_only_chaos_names_count():
     ]
 
 
+@pytest.mark.parametrize(
+    ("delays", "k"), [("a=1,b=2,b=2,c=3,c=3", 2), ("b=1,b=2,b=2,c=3,c=3", None)]
+)
+def test_loss_that_the_zones_predict_does_not_keep_a_larger_k_from_being_described(delays, k):
+    rounds = [lost_leader(0, fault="zone", lost=["once-a-1"]), lost_leader(1, k=2, part=1)]
+    run = run_of(rounds, cluster(k=1), cluster(k=2, part=1))
+    links = with_leader_zone(parse_links(delays, "--delay"), "a")
+    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(1, 2), links=links)
+    advised = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert (advised.provisional.get("kv"), decide(advised).exit_code) == (k, 2)
+
+
 def test_without_a_decision_there_is_no_setting():
     """The page names the run that is missing."""
     advised = advice("loss_events/yr<0.1", faults=3)
