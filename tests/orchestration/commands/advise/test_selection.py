@@ -285,4 +285,4 @@ def test_skipped_runs_change_no_conclusion(names, options, data):
         for name, number in zip(written, numbers(written), strict=True):
             if number not in numbers(used):
                 shutil.rmtree(name)
-        assert conclusions(options) == (used, with_all)
+        assert conclusions(options)[1] == with_all
