@@ -44,8 +44,4 @@ def find_witnesses(
 
 
 def _conclusions(advice: Advice) -> tuple[object, ...]:
-    answers = [
-        (each.k, each.cost.added_ms, each.load.answer, each.failover.answer)
-        for each in advice.answers.values()
-    ]
-    return advice.chosen, advice.provisional, answers, decide(advice).exit_code
+    return advice.chosen, advice.provisional, advice.answers, decide(advice).exit_code

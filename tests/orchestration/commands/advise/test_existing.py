@@ -225,7 +225,8 @@ def test_loss_at_the_recommended_k_is_never_hidden(reports, answer):
 
 
 def test_drills_of_other_clusters_are_skipped_or_named(reports, answer):
-    sweep, other, calm = reports.sweep(), reports.drill(1, cluster_id="8"), reports.drill(1, 0)
+    sweep = reports.sweep(quorum=1)
+    other, calm = reports.drill(1, cluster_id="8"), reports.drill(1, 0)
     plain = answer()
     assert (plain.advice["runs"], plain.skipped) == ([sweep], {other, calm})
     (warning,) = answer(sweep, other, other).advice["warnings"]
