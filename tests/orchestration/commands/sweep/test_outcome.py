@@ -122,3 +122,19 @@ def test_violation_goes_before_a_breach_and_that_before_a_doubt(
     scenario = run.manifest.scenario | {"thresholds": thresholds}
     summary = summarise(replace(run, manifest=replace(run.manifest, scenario=scenario)))
     assert (exit_code(summary), exit_code(summary, is_strict=True)) == (code, strict_code)
+
+
+@pytest.mark.parametrize(
+    ("workload", "text"), [("users", "leaves most of that out"), ("tasks", "include that")]
+)
+def test_warning_says_whether_the_latencies_include_a_stall(workload, text):
+    run = run_of(Story(workload, at_k1="stall"))
+    warnings = map(str, report.document(run, summarise(run)).warnings)
+    (warning,) = (each for each in warnings if "stalled" in each)
+    assert text in warning
+
+
+def test_doubt_about_the_wait_does_not_hide_a_backlog():
+    summary = summarise(run_of(Story("no commits", at_k1="backlog")))
+    assert summary.outcome.status is Status.NO_WAIT
+    assert "k=1 may not sustain" in summary.headline
