@@ -66,7 +66,7 @@ def check(
     elif not is_quiet:
         _print(judgment, sentence)
     if chart is not None and operations:
-        _draw(chart, operations, judgment, sentence, footnote=file.name)
+        _draw(chart, operations, judgment, sentence, caption=f"History: {file.name}")
     return code
 
 
@@ -91,11 +91,11 @@ def _search_advice(judgment: Judgment) -> str:
 
 
 def _draw(
-    path: Path, operations: Sequence[Operation], judgment: Judgment, sentence: str, footnote: str
+    path: Path, operations: Sequence[Operation], judgment: Judgment, sentence: str, caption: str
 ) -> None:
     witness = judgment.contradiction or first_loss(operations, judgment.endings)
     evidence = witness.operations if witness else []
-    figure = history_chart.draw(window(operations, evidence), evidence, sentence, footnote)
+    figure = history_chart.draw(window(operations, evidence), evidence, sentence, [caption])
     if path.suffix.lower() != ".png":
         path.write_bytes(charts.to_svg(figure))
         return

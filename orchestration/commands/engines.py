@@ -37,6 +37,8 @@ from orchestration.findings.foreseen import foreseen
 from orchestration.findings.waiting import doubt_about_wait
 from orchestration.findings.wording import ack_meaning_in, hidden_quorum, load
 from orchestration.report import charts as report_charts
+from orchestration.report.chart_frame import add_note, explain, frame
+from orchestration.report.chart_marks import HOLLOW, explain_marks
 from orchestration.report.document import (
     Caution,
     Chart,
@@ -50,7 +52,7 @@ from orchestration.report.document import (
 )
 from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.marks import LEGEND, cautions, origin_notes
-from orchestration.report.markup import literal
+from orchestration.report.markup import literal, plain
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import INDEX
 from orchestration.runner.outcome import worst
@@ -680,16 +682,11 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
     ks = [*comparison.orders]
     colours = {k: report_charts.quorum_colour(k, ks[-1]) for k in ks}
     height = 0.8 / len(ks)
-    means = [result.configuration.shown_ms.get("mean") for result in comparison.measured]
-    derived = " A quick sweep's bars above k=0 are derived." if origin_notes(means) else ""
+    medians = [result.configuration.shown_ms.get("p50") for result in comparison.measured]
+    finding = plain(sentence(comparison))
     with report_charts.style():
-        figure = report_charts.new_figure(
-            CHART_TITLE,
-            f"Marked bars are hollow, and may be cut off.{derived}",
-            footnote,
-            report_charts.MAIN_SIZE_INCHES,
-        )
-        axes = figure.add_axes((0.2, 0.1, 0.76, 0.75))
+        figure = report_charts.new_figure()
+        axes = figure.subplots()
         for result in comparison.measured:
             configuration = result.configuration
             axes.barh(
@@ -704,10 +701,17 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
         # A saturated engine must not flatten the valid bars.
         if valid_ms := [result.median.value for result in comparison.measured if result.median]:
             axes.set_xlim(0, min(axes.get_xlim()[1], 2 * max(valid_ms)))
-        keys = [axes.plot([], "s", color=colours[k], label=f"k={k}")[0] for k in ks]
-        axes.legend(handles=keys, loc=(0, 1), ncols=4, frameon=False, handletextpad=0)
+        for k in ks:
+            explain(axes, f"k={k}", marker="s", ms=8, ls="", color=colours[k])
+        if any(result.median is None for result in comparison.measured):
+            text = "hollow: a bound or inconclusive, and may be cut off"
+            explain(axes, text, marker="s", ms=8, **HOLLOW)
+        if origin_notes(medians):
+            add_note(axes, "A quick sweep's bars above k=0 are derived.")
+        explain_marks(axes, [], finding)
         axes.set_yticks(range(len(names)), names)
-        axes.set(xlabel="median latency (ms)", ylim=(len(names) - 0.5, -0.5))
+        axes.set(xlabel="Median latency (ms)", ylim=(len(names) - 0.5, -0.5))
         axes.grid(visible=False, axis="y")
         axes.grid(axis="x")
+        frame(figure, title=CHART_TITLE, finding=finding, caption=[footnote.partition("\n")[0]])
     return figure

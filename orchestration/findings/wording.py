@@ -13,7 +13,7 @@ from orchestration.engines.interface.unknown import (
     SeenQuorum,
 )
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, decimals_for, exact, fixed, plural
+from orchestration.text import count, decimals_for, exact, fixed, plural, shortened
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
@@ -279,7 +279,7 @@ def _progress(run: Run) -> str:
 
 
 def footnote(run: Run, how: str = "") -> str:
-    """Return a chart's footnote on the conditions; ``how`` replaces the load and the trials."""
+    """Return a report's footnote on the conditions; ``how`` replaces the load and the trials."""
     manifest = run.manifest
     labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}
     where = " ".join(f"{label}: {text}." for label, text in labeled.items() if text)
@@ -290,23 +290,48 @@ def footnote(run: Run, how: str = "") -> str:
 def what_was_measured(run: Run, how: str = "") -> str:
     """Return sentences on the cluster and the load; ``how`` replaces the load and the trials."""
     manifest = run.manifest
-    sentences = [] if manifest.status == "complete" else [f"{_progress(run)}."]
+    sentences = [unfinished(run)]
     if run.rows:
         first = run.rows[0]
-        sizes = sorted({row.followers for row in run.rows})
-        engine = engine_of(manifest)
-        followers = count(sizes[-1], engine.follower_noun)
-        if len(sizes) > 1:
-            followers = f"up to {followers}"
-        if hidden_quorum(manifest):
-            followers = count(sizes[-1], f"visible {engine.follower_noun}")
         how = how or f"Load: {load(first, request_noun(manifest))}, {trials(run.rows)}"
-        sentences.append(
-            f"Measured on {engine.display_name} with {followers} and {delays(first)}. {how}."
-        )
+        sentences.append(f"Measured on {cluster(run)}. {how}.")
     if manifest.custom:
         sentences.append(f"Workload: {workload(manifest)}.")
-    return " ".join(sentences)
+    return " ".join(filter(None, sentences))
+
+
+def cluster(run: Run) -> str:
+    """Return "postgres with 2 standbys and no link delays", for a run with a trial."""
+    sizes = sorted({row.followers for row in run.rows})
+    engine = engine_of(run.manifest)
+    followers = count(sizes[-1], engine.follower_noun)
+    if len(sizes) > 1:
+        followers = f"up to {followers}"
+    if hidden_quorum(run.manifest):
+        followers = count(sizes[-1], f"visible {engine.follower_noun}")
+    return f"{engine.display_name} with {followers} and {delays(run.rows[0])}"
+
+
+def caption(run: Run, how: str = "") -> list[str]:
+    """Return the two lines below a chart; ``how`` replaces the load and the trials."""
+    if not run.rows:
+        return []
+    manifest = run.manifest
+    how = how or f"{load(run.rows[0], request_noun(manifest))}, {trials(run.rows)}"
+    if manifest.custom:
+        how = f"{shortened(manifest.custom.name)}, {how}"
+    ack = UNKNOWN_ACK if hidden_quorum(manifest) else manifest.ack
+    return [f"Cluster: {cluster(run)}.", f"{ack_in_short(ack)} Load: {how}."]
+
+
+def ack_in_short(ack: str) -> str:
+    sentences = {"memory": "Acknowledged from memory.", "fsync": "Acknowledged from disk (fsync)."}
+    return sentences.get(ack, f"Acknowledgment level: {ack}.")
+
+
+def unfinished(run: Run) -> str:
+    """Return a sentence on how far the run got, or "" if it is complete."""
+    return "" if run.manifest.status == "complete" else f"{_progress(run)}."
 
 
 def differing(

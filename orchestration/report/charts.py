@@ -1,4 +1,6 @@
-"""What all charts share: style, colors, labels that do not overlap, and the files.
+"""The style of all charts: sizes, colors, kinds of lines, and the files.
+
+A chart is drawn within `style` on a `new_figure`, and gets its texts from `chart_frame.frame`.
 
 Figures are made and saved without pyplot, which keeps global state. Blue and vermillion come from
 Okabe and Ito's palette for color-blind readers; vermillion is darker here, so that it suits text.
@@ -13,13 +15,13 @@ from __future__ import annotations
 import io
 import os
 import sys
-import textwrap
 import warnings
 from contextlib import chdir, contextmanager, nullcontext
+from functools import lru_cache
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -34,7 +36,6 @@ if TYPE_CHECKING:
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-    from matplotlib.transforms import Bbox
     from matplotlib.typing import RcKeyType
 
     from orchestration.load.contract.histogram import LatencyCounts
@@ -48,28 +49,29 @@ GREY = "#595959"
 PALE = "#D9D9D9"
 # From k=0 to k=n. Each is darker than the one before, which orders them for any color vision.
 QUORUM_COLOURS = ("#3A8226", "#00737D", "#2F55C8", "#8A2496", "#7D0F32", "#33200F")
-LineEnd: TypeAlias = tuple[float, float, str, str]
-"""A line's label: x and y of the line's end in data coordinates, text, colour."""
 # With more k than this, labels are smaller and there are no words under the axis.
 MANY_KS = 10
-TITLE_SIZE = 18
-# A title that would have to be smaller to fit one line is wrapped.
-LEAST_TITLE_SIZE = 14
-SUBTITLE_CHARACTERS = 105
-FOOTNOTE_CHARACTERS = 135
-# Between the plot and each text around it.
-GAP_INCHES = 0.1
 POINTS_PER_INCH = 72
-SIZE_INCHES = (10.0, 6.6)
-# At this size, the labels of a page's main chart are legible on a phone.
-MAIN_SIZE_INCHES = (6.4, 4.6)
+# At this width, the labels are legible on a phone, and the caption fits two lines.
+WIDTH_INCHES = 7.2
+PLOT_INCHES = 4.2
+# Only a prediction is dashed. It lies below the measurement, and is wider so that both show.
+PREDICTED: dict[str, Any] = {"ls": (0, (1.6, 1.1)), "lw": 5.5, "alpha": 0.25, "zorder": 1.5}
+PREDICTED_LABEL = "predicted from the link delays"
+INTERVAL_LABEL = "95% confidence interval"
 PNG_DOTS_PER_INCH = 160
+# In multiples of the font size. A PNG has a box there, and an SVG mostly a square character.
+MISSING_GLYPH_WIDTH = 1.2
 _VARIABLES = ("MPLBACKEND", "MATPLOTLIBRC")
 
 STYLE: dict[RcKeyType, Any] = {
     "font.family": "sans-serif",
     "font.sans-serif": ["DejaVu Sans", "Verdana", "sans-serif"],
-    "font.size": 12,
+    "font.size": 11,
+    # Without hinting, a text is as wide in a PNG as `text_inches` says.
+    "text.hinting": "none",
+    "axes.titlesize": 11,
+    "axes.titlelocation": "left",
     "text.color": INK,
     "axes.edgecolor": GREY,
     "axes.labelcolor": INK,
@@ -119,20 +121,14 @@ def import_in_background(executor: Executor) -> None:
     executor.submit(import_module, "matplotlib.figure")
 
 
-def new_figure(
-    title: str, subtitle: str, footnote: str, size_inches: tuple[float, float] = SIZE_INCHES
-) -> Figure:
-    """Return a figure with its texts above and below; call it, and draw on it, within `style`.
-
-    The title is the finding, the subtitle describes the chart, the footnote has the conditions.
-    """
+def new_figure(plot_inches: float = PLOT_INCHES) -> Figure:
+    """Return a figure for a plot of this height; call it, and draw on it, within `style`."""
     _import_matplotlib()
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
 
-    figure = Figure(figsize=size_inches)
+    figure = Figure(figsize=(WIDTH_INCHES, plot_inches), dpi=PNG_DOTS_PER_INCH)
     FigureCanvasAgg(figure)
-    _set_heading(figure, title, subtitle, footnote)
     return figure
 
 
@@ -151,37 +147,24 @@ def style() -> Iterator[None]:
 
 
 def to_images(figure: Figure) -> dict[str, bytes]:
-    """Return the results of `to_png` and `to_svg` by file extension, from one layout."""
-    with style():
-        plot, image = _arrange(figure)
-        return {"png": _png(figure, image), "svg": _svg(figure, plot, image)}
+    """Return the results of `to_png` and `to_svg` by file extension."""
+    return {"png": to_png(figure), "svg": to_svg(figure)}
 
 
 def to_png(figure: Figure) -> bytes:
     with style():
-        return _png(figure, _arrange(figure)[1])
+        return _saved(figure, format="png", metadata={"Software": MADE_BY})
 
 
 def to_svg(figure: Figure) -> bytes:
     """Return the figure as SVG, the same bytes for the same figure.
 
-    The attribute ``data-plot`` is the view box without title, subtitle and footnote.
+    The attribute ``data-plot`` is the view box without title, subtitle and caption.
     """
     with style():
-        return _svg(figure, *_arrange(figure))
-
-
-def _png(figure: Figure, image: Bbox) -> bytes:
-    metadata = {"Software": MADE_BY}
-    return _saved(figure, format="png", bbox_inches=image, dpi=PNG_DOTS_PER_INCH, metadata=metadata)
-
-
-def _svg(figure: Figure, plot: Bbox, image: Bbox) -> bytes:
-    metadata = {"Date": None, "Creator": None}
-    svg = _saved(figure, format="svg", bbox_inches=image, metadata=metadata).decode()
-    inches = (plot.x0 - image.x0, image.y1 - plot.y1, plot.width, plot.height)
-    box = " ".join(f"{length * POINTS_PER_INCH:.1f}" for length in inches)
-    # Tick labels are created while the figure is drawn, so `_arrange` cannot clean them.
+        box = _box_between_texts(figure)
+        svg = _saved(figure, format="svg", metadata={"Date": None, "Creator": None}).decode()
+    # Tick labels are created while the figure is drawn, so `frame` cannot clean them.
     return printable(svg).replace("<svg ", f'<svg data-plot="{box}" ', 1).encode()
 
 
@@ -191,72 +174,40 @@ def _saved(figure: Figure, **options: Any) -> bytes:
     return buffer.getvalue()
 
 
-def _arrange(figure: Figure) -> tuple[Bbox, Bbox]:
-    """Move the title, the subtitle and the footnote outward until nothing overlaps.
-
-    Returns:
-        The extent of the plot and that of the whole image, in inches.
-    """
+def _box_between_texts(figure: Figure) -> str:
     from matplotlib.backends.backend_agg import FigureCanvasAgg
-    from matplotlib.text import Text
-    from matplotlib.transforms import Bbox
 
-    for label in figure.findobj(Text):
-        label.set_text(printable(label.get_text()))
     # Otherwise a text is measured with the renderer, and at the resolution, of its last file.
     renderer = FigureCanvasAgg(figure).get_renderer()  # type: ignore[no-untyped-call]
-    to_inches = figure.dpi_scale_trans.inverted()
-    around = {text.get_gid(): text for text in figure.texts if text.get_gid() in _TEXT_SIDES}
-    parts = [part for part in figure.get_children()[1:] if part not in around.values()]
-    extents = [extent for part in parts if (extent := part.get_tightbbox(renderer)) is not None]
-    if not extents:
-        return figure.bbox_inches, figure.bbox_inches
-    plot = Bbox.union(extents).transformed(to_inches).padded(GAP_INCHES)
-    used = plot
-    for name, is_above in _TEXT_SIDES.items():
-        if (text := around.get(name)) is None or not text.get_text():
-            continue
-        extent = text.get_window_extent(renderer).transformed(to_inches)
-        shift = max(0.0, used.y1 - extent.y0) if is_above else min(0.0, used.y0 - extent.y1)
-        text.set_y(text.get_position()[1] + shift / figure.get_figheight())
-        used = Bbox.union([used, extent.translated(0, shift).padded(GAP_INCHES)])
-    # A page scales the plot to its own width, which would blow up a narrow one.
-    left = min(plot.x0, GAP_INCHES)
-    right = max(plot.x1, figure.get_figwidth() - GAP_INCHES)
-    return Bbox([[left, plot.y0], [right, plot.y1]]), Bbox.union([used, figure.bbox_inches])
+    bottom, top = figure.bbox.intervaly
+    for text in figure.texts:
+        extent = text.get_window_extent(renderer)
+        if text.get_gid() in {"title", "subtitle"}:
+            top = min(top, extent.y0)
+        elif text.get_gid() == "caption":
+            bottom = extent.y1
+    pixels = (0, figure.bbox.height - top, figure.bbox.width, top - bottom)
+    return " ".join(f"{length * POINTS_PER_INCH / figure.dpi:.1f}" for length in pixels)
 
 
-# Whether each text is above the plot, from the inside out.
-_TEXT_SIDES = {"subtitle": True, "title": True, "footnote": False}
+def text_inches(text: str, size: float, weight: str = "normal") -> float:
+    """Return the width of one line. Call it within `style`."""
+    return sum(_width_per_point(character, weight) for character in text) * size / POINTS_PER_INCH
 
 
-def _set_heading(figure: Figure, title: str, subtitle: str, footnote: str) -> None:
-    heading = figure.text(
-        0.02, 0.975, printable(title), size=TITLE_SIZE, weight="bold", va="top", gid="title"
-    )
-    width = heading.get_window_extent().width / figure.bbox.width
-    size = TITLE_SIZE * 0.96 / max(width, 0.96)
-    if size < LEAST_TITLE_SIZE:
-        heading.set_text(_wrapped(title, int(0.95 * len(title) * size / LEAST_TITLE_SIZE)))
-    heading.set_fontsize(max(size, LEAST_TITLE_SIZE))
-    scale = figure.get_figwidth() / SIZE_INCHES[0]
-    subtitle = _wrapped(subtitle, int(scale * SUBTITLE_CHARACTERS))
-    figure.text(0.02, 0.912, subtitle, size=12, color=GREY, va="top", gid="subtitle")
-    # No page shows this text, so a long URL can be split instead of widening the image.
-    footnote = _wrapped(footnote, int(scale * FOOTNOTE_CHARACTERS), splits_words=True)
-    figure.text(
-        0.02, 0.018, footnote, size=9, color=GREY, va="bottom", linespacing=1.4, gid="footnote"
-    )
+@lru_cache(maxsize=1_024)
+def _width_per_point(character: str, weight: str) -> float:
+    """Return a character's advance. Kerning, which this ignores, only narrows a text."""
+    from matplotlib.font_manager import FontProperties, findfont, get_font
+    from matplotlib.ft2font import LoadFlags
 
-
-def _wrapped(text: str, characters: int, *, splits_words: bool = False) -> str:
-    """By default, break lines only at spaces, so that a page can join them again."""
-    return "\n".join(
-        textwrap.fill(
-            line, max(characters, 1), break_long_words=splits_words, break_on_hyphens=False
-        )
-        for line in printable(text).splitlines()
-    )
+    font = get_font(findfont(FontProperties(weight=weight)))
+    if not font.get_char_index(ord(character)):
+        return MISSING_GLYPH_WIDTH
+    size = 100
+    font.set_size(size, POINTS_PER_INCH)
+    glyph = font.load_char(ord(character), LoadFlags.NO_HINTING)
+    return glyph.linearHoriAdvance / 65_536 / size  # FreeType counts in 16.16 fixed point
 
 
 def quorum_colour(k: int, followers: int) -> str:
@@ -273,49 +224,6 @@ def faded(colour: str, share: float) -> str:
 
     red, green, blue = (part + (1 - part) * share for part in to_rgb(colour))
     return to_hex((red, green, blue))
-
-
-def spread(positions: Sequence[float], gap: float, low: float, high: float) -> list[float]:
-    """Return positions near the given ones, in their order, at least `gap` apart if they fit."""
-    count = len(positions)
-    if count > 1:
-        gap = min(gap, (high - low) / (count - 1))
-    order = sorted(range(count), key=lambda index: positions[index])
-    placed = [0.0] * count
-    floor = low
-    for index in order:
-        floor = placed[index] = max(positions[index], floor)
-        floor += gap
-    ceiling = high
-    for index in reversed(order):
-        ceiling = placed[index] = min(placed[index], ceiling)
-        ceiling -= gap
-    return placed
-
-
-def label_line_ends(axes: Axes, ends: Sequence[LineEnd], *, size: float) -> None:
-    """Write labels right of the axes at the height of their lines' ends, kept apart.
-
-    Args:
-        axes: with final limits: later changes would move the lines away from their labels.
-        ends: one for each line.
-    """
-    to_axes = axes.transData + axes.transAxes.inverted()
-    heights = [float(to_axes.transform((x, y))[1]) for x, y, _, _ in ends]
-    height_points = axes.get_window_extent().height / axes.figure.dpi * 72
-    gap = size * 1.3 / height_points
-    for (x, y, text, colour), height in zip(ends, spread(heights, gap, 0.0, 1.0), strict=True):
-        axes.annotate(
-            text,
-            xy=(x, y),
-            xytext=(1.03, height),
-            textcoords="axes fraction",
-            color=colour,
-            size=size,
-            va="center",
-            annotation_clip=False,
-            arrowprops={"arrowstyle": "-", "color": colour, "lw": 0.7, "alpha": 0.6},
-        )
 
 
 # --------------------------------------------------------------------------------------------------

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from itertools import product
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS
 from orchestration.histories.operation import Outcome, did, printable, shown
 from orchestration.report import charts
+from orchestration.report.chart_frame import add_note, explain, frame
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
 from orchestration.text import decimals_apart, fixed
 
@@ -23,7 +24,9 @@ if TYPE_CHECKING:
 
     from orchestration.histories.operation import Operation
 
-MOST_TICKS = 9
+MOST_TICKS = 6
+LINE_INCHES = 0.3
+SWATCH: dict[str, Any] = {"marker": "s", "ms": 9, "ls": ""}
 # A bar's share of its line's height; the rest has room for a label.
 BAR = 0.42
 # With fewer lines than this, bars are thinner.
@@ -48,7 +51,7 @@ def draw(
     operations: Sequence[Operation],
     witness: Sequence[Operation],
     sentence: str,
-    footnote: str = "",
+    caption: Sequence[str] = (),
     spans: Sequence[Span] = (),
 ) -> Figure:
     """Return the chart.
@@ -57,30 +60,40 @@ def draw(
         operations: ordered by start, few enough for one chart.
         witness: the operations that contradict each other, if any.
     """
+    lines = len({operation.process for operation in operations})
     with charts.style():
-        heading = _cut_words(printable(sentence)), _legend(operations, witness)
-        figure = charts.new_figure(*heading, "\n".join(map(printable, footnote.split("\n"))))
-        axes = figure.add_axes((0.09, 0.17, 0.88, 0.68))
-        _Picture(axes, operations, witness).draw(spans)
+        figure = charts.new_figure(max(charts.PLOT_INCHES, LINE_INCHES * lines))
+        axes = figure.subplots()
+        picture = _Picture(axes, operations, witness)
+        picture.draw(spans)
+        _explain_bars(axes, operations, witness)
+        finding = _cut_words(printable(sentence))
+        frame(figure, title="Client operations in order of time", finding=finding, caption=caption)
+        picture.write_labels(spans)
     return figure
 
 
-def _legend(operations: Sequence[Operation], witness: Sequence[Operation]) -> str:
+def _explain_bars(
+    axes: Axes, operations: Sequence[Operation], witness: Sequence[Operation]
+) -> None:
     """Explain the kinds of bars that the chart has."""
     keys = {operation.key for operation in witness or operations}
-    drawn = len({*witness} & {*operations})
-    violation = "the violation"
-    if drawn < len(witness):
-        violation += f" (last {drawn} of {len(witness):,})"
+    of_keys = [operation for operation in operations if operation.key in keys]
     outcomes = {operation.outcome for operation in operations}
-    entries = {
-        "Orange: write. Blue: read.": True,
-        f"Dark: {violation}.": 0 < drawn < len(operations),
-        "Gray: other keys.": any(operation.key not in keys for operation in operations),
-        "Hollow: failed.": Outcome.FAILED in outcomes,
-        "Dotted: outcome unknown.": bool(outcomes & OPEN),
-    }
-    return " ".join(entry for entry, applies in entries.items() if applies)
+    if any(operation.is_write for operation in of_keys):
+        explain(axes, "write", color=VERMILLION, **SWATCH)
+    if not all(operation.is_write for operation in of_keys):
+        explain(axes, "read", color=BLUE, **SWATCH)
+    if len(of_keys) < len(operations):
+        explain(axes, "other keys", color=charts.faded(GREY, FADED["other"]), **SWATCH)
+    if Outcome.FAILED in outcomes:
+        explain(axes, "hollow: failed", color=GREY, mfc="white", **SWATCH)
+    if outcomes & OPEN:
+        explain(axes, "outcome unknown", color=GREY, ls=":", lw=2)
+    drawn = len({*witness} & {*operations})
+    if 0 < drawn < len(operations):
+        part = f" (last {drawn} of {len(witness):,})" if drawn < len(witness) else ""
+        add_note(axes, f"dark: the violation{part}")
 
 
 def has_missing_glyphs(figure: Figure) -> bool:
@@ -123,10 +136,8 @@ class _Picture:
         processes = dict.fromkeys(operation.process for operation in operations)
         self._lines = {process: number for number, process in enumerate(processes)}
         self._height = BAR * min(1.0, len(self._lines) / MANY_LINES)
-        # The labels so far, and the edges for further ones, in pixels.
+        # The labels so far, in pixels.
         self._taken: list[Bbox] = []
-        self._left_edge = axes.bbox.x0
-        self._right_edge = axes.figure.bbox.x1
 
     def draw(self, spans: Sequence[Span]) -> None:
         axes = self._axes
@@ -155,6 +166,11 @@ class _Picture:
             self._shade(span)
         for operation in self._operations:
             self._draw_bar(operation)
+
+    def write_labels(self, spans: Sequence[Span]) -> None:
+        """Call this when the axes have their final size."""
+        for span in spans:
+            self._name(span)
         # Contradicting operations get their labels first, while there is room.
         for operation in sorted(
             self._operations, key=lambda operation: operation not in self._witness
@@ -167,24 +183,34 @@ class _Picture:
 
     def _shade(self, span: Span) -> None:
         left, right = self._step(span.start_ns), self._step(span.end_ns)
-        if left >= right:
+        if left < right:
+            self._axes.axvspan(left, right, color=PALE, alpha=0.4, lw=0, label="during a fault")
+
+    def _name(self, span: Span) -> None:
+        left = self._step(span.start_ns)
+        if left >= self._step(span.end_ns):
             return
-        self._axes.axvspan(left, right, color=PALE, alpha=0.5, lw=0)
         # Above the plot, which leaves the room over the first bar to that bar's label.
         name = self._axes.annotate(
             f" {span.name}",
             (left, 1),
-            (0, 6),
+            (0, 1),
             xycoords=("data", "axes fraction"),
             textcoords="offset points",
             size=9,
             color=GREY,
             va="bottom",
         )
-        if name.get_window_extent().count_overlaps(self._taken):
+        if not self._take(name.get_window_extent()):
             name.remove()
-        else:
-            self._taken.append(name.get_window_extent())
+
+    def _take(self, box: Bbox) -> bool:
+        """Reserve the room for a label if it is free, and return whether it was."""
+        is_inside = self._axes.bbox.x0 <= box.x0 + 1 and box.x1 <= self._axes.figure.bbox.x1
+        if not is_inside or box.count_overlaps(self._taken):
+            return False
+        self._taken.append(box)
+        return True
 
     def _draw_bar(self, operation: Operation) -> None:
         if operation.key in self._keys:
@@ -242,9 +268,6 @@ class _Picture:
                 va="bottom" if points > 0 else "top",
                 zorder=3,
             )
-            box = label.get_window_extent()
-            is_inside = self._left_edge <= box.x0 and box.x1 <= self._right_edge
-            if is_inside and not box.count_overlaps(self._taken):
-                self._taken.append(box)
+            if self._take(label.get_window_extent()):
                 return
             label.remove()

@@ -1,14 +1,18 @@
-"""Draws marked figures, and explains their marks."""
+"""Explains the marks of figures."""
+
+from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from orchestration.findings.figure import NOT_MEASURED, TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import series
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 DIRECTIONS: Final = {
     TOO_HIGH: "an upper bound",
@@ -37,11 +41,6 @@ _OF_BUSY_MACHINE: Final = frozenset(
         Code.LOAD_NOT_DELIVERED,
     }
 )
-
-
-def point_style(shown: Figure, colour: str) -> dict[str, Any]:
-    """Return matplotlib's options for a point, which is hollow if its value is marked."""
-    return {"color": colour, "mfc": "white" if shown.mark else colour, "mew": 1.5, "zorder": 4}
 
 
 def cautions(

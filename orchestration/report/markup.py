@@ -71,3 +71,10 @@ def _has_padding(content: str) -> bool:
 def plain(text: str) -> str:
     """Return a document's text without its markup."""
     return "".join(span.text for span in spans(text))
+
+
+def split_first_sentence(text: str) -> tuple[str, str]:
+    # A period within a code span ends no sentence.
+    masked = re.sub(r"(`+).+?\1", lambda span: "x" * len(span[0]), text)
+    end = re.search(r"\. (?![^(]*\))", masked)
+    return (text[: end.start() + 1], text[end.end() :]) if end else (text, "")

@@ -17,7 +17,7 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from orchestration.report.document import Chart, Curves, Prose, Section, Table
-from orchestration.report.markup import code, fence, literal, printable, spans
+from orchestration.report.markup import code, fence, literal, printable, spans, split_first_sentence
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -316,7 +316,7 @@ def render_html(document: Document, drawings: Mapping[str, str]) -> str:
     Args:
         drawings: The SVG text of each chart by its name. It is trusted; all else is escaped.
     """
-    title, subtitle = _split_title(document.sentence)
+    title, subtitle = split_first_sentence(document.sentence)
     return render_template(
         "page",
         name=" · ".join(filter(None, [document.label, document.name])),
@@ -334,16 +334,16 @@ def _drawings(document: Document, svgs: Mapping[str, str]) -> Iterator[tuple[str
         drawing = _Drawing(
             # Safe: matplotlib has escaped all texts in it.
             svg=Markup(inline(plot, chart.shows, prefix=f"chart{index}-")),  # noqa: S704
-            title="" if chart is document.chart or chart.heading else title,
-            subtitle=subtitle,
+            title="" if chart.heading else title,
+            subtitle="" if chart is document.chart else subtitle,
         )
         yield chart.name, drawing
 
 
 def _split_texts(svg: str) -> tuple[str, list[str]]:
-    """Return the plot of a chart from `charts.to_svg`, and its title, subtitle and footnote."""
+    """Return the plot of a chart from `charts.to_svg`, and its title, subtitle and caption."""
     texts = []
-    for name in ("title", "subtitle", "footnote"):
+    for name in ("title", "subtitle", "caption"):
         group = re.search(f'<g id="{name}">.*?</g>', svg, flags=re.DOTALL)
         lines = re.findall("<text[^>]*>([^<]*)</text>", group[0] if group else "")
         texts.append(unescape(" ".join(lines)))
@@ -353,14 +353,6 @@ def _split_texts(svg: str) -> tuple[str, list[str]]:
             ' width="[^"]*" height="[^"]*" viewBox="[^"]*"', f' viewBox="{plot[1]}"', svg, count=1
         )
     return svg, texts
-
-
-def _split_title(sentence: str) -> tuple[str, str]:
-    """Split off the first sentence."""
-    # A period within a code span ends no sentence.
-    masked = re.sub(r"(`+).+?\1", lambda span: "x" * len(span[0]), sentence)
-    end = re.search(r"\. (?![^(]*\))", masked)
-    return (sentence[: end.start() + 1], sentence[end.end() :]) if end else (sentence, "")
 
 
 def render_template(template: str, **values: object) -> str:

@@ -17,8 +17,8 @@ from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from rich.table import Table
 
 from orchestration.report import charts as report_charts
+from orchestration.report.chart_frame import frame
 from orchestration.text import exact
-from tests.bench.part import describe_machine
 from tests.bench.store import require_replicas, run_store
 from tests.bench.workload import fill, spread_puts, write_requests
 from tests.bench.wrk import run_wrk
@@ -123,7 +123,7 @@ def measure_growth(bench: Bench) -> None:
     for axis in AXES:
         _print_axis(bench, axis, medians)
     with report_charts.style():
-        CHART.write_bytes(report_charts.to_png(draw(medians, describe_machine(bench.folder))))
+        CHART.write_bytes(report_charts.to_png(draw(medians)))
     bench.console.print(f"Saved the chart to {CHART}.")
 
 
@@ -217,16 +217,10 @@ def off_line(at: Sequence[float], values: Sequence[float]) -> list[float]:
     ]
 
 
-def draw(medians: Mapping[Load, Turn], machine: str) -> Figure:
+def draw(medians: Mapping[Load, Turn]) -> Figure:
     """Return the chart: one column per axis, and one row per metric with a shared scale."""
-    figure = report_charts.new_figure(
-        "How the built-in store scales",
-        "Each column varies one parameter. The leader and k followers always form a majority.",
-        f"Baseline: {_rest('')}.\nIn-memory writes from wrk in a closed loop. {machine}",
-    )
-    grid = figure.add_gridspec(
-        3, len(AXES), left=0.115, right=0.98, top=0.84, bottom=0.17, wspace=0.16, hspace=0.22
-    )
+    figure = report_charts.new_figure(5.2)
+    grid = figure.add_gridspec(3, len(AXES))
     for row, (title, lines) in enumerate(FIGURES.items()):
         first: Axes | None = None
         for column, axis in enumerate(AXES):
@@ -234,13 +228,19 @@ def draw(medians: Mapping[Load, Turn], machine: str) -> Figure:
             first = first or axes
             _draw_lines(axes, axis, lines, medians)
             is_last = row == len(FIGURES) - 1
-            axes.tick_params(labelleft=axes is first, labelbottom=is_last, labelsize=10)
+            axes.tick_params(labelleft=axes is first, labelbottom=is_last, labelsize=8)
             if axes is first:
-                axes.set_ylabel(title, size=11)
-                axes.yaxis.set_label_coords(-0.34, 0.5)
+                axes.set_ylabel(title, size=9)
                 _name_lines(axes, axis, lines, medians)
             if is_last:
-                axes.set_xlabel(TITLES[axis].capitalize(), size=11)
+                axes.set_xlabel(TITLES[axis].capitalize(), size=9)
+    figure.align_ylabels()
+    frame(
+        figure,
+        title="How the built-in store scales",
+        finding="Each column varies one parameter. The leader and k followers form a majority.",
+        caption=[f"Baseline: {_rest('')}.", "In-memory writes from wrk in a closed loop."],
+    )
     return figure
 
 

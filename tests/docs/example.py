@@ -23,7 +23,6 @@ import msgspec
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise import report
 from orchestration.commands.advise.summary import Advice
-from orchestration.report.charts import to_png
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.system.terminal import make_console
@@ -111,19 +110,8 @@ def draw():
             path.unlink()
     memo = EXAMPLE / "advice" / "report.html"  # it links to the list of runs, which is left out
     memo.write_text(re.sub(' · <a id="index".*?</a>', "", memo.read_text("utf-8")), "utf-8")
-    for folder in (EXAMPLE, EXAMPLE / "shop-saturate", EXAMPLE / "drill"):
-        draw_without_footnote(folder)
     for page, with_part in PARTS.items():
         page.write_text(with_part(page.read_text("utf-8")), "utf-8")
-
-
-def draw_without_footnote(folder):
-    """Redraw a chart for the README, which states the conditions in its text, as report.md does."""
-    chart = document_of(folder).chart
-    figure = chart.draw()
-    (footnote,) = (text for text in figure.texts if text.get_gid() == "footnote")
-    footnote.remove()
-    (folder / f"{chart.name}.png").write_bytes(to_png(figure))
 
 
 def figures():

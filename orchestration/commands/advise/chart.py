@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.evidence import (
@@ -10,67 +10,80 @@ from orchestration.commands.advise.evidence import (
     Source,
 )
 from orchestration.commands.advise.tables import (
-    added_column,
     label_of,
     losing_failovers,
     metric_of,
 )
-from orchestration.findings.figure import NOT_MEASURED
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, INK, VERMILLION
-from orchestration.report.marks import origin_notes
-from orchestration.text import count
+from orchestration.report.chart_frame import frame
+from orchestration.report.chart_marks import explain_marks
+from orchestration.report.charts import BLUE, GREEN, INK, VERMILLION
+from orchestration.text import count, latency_decimals, shortened
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
     from orchestration.commands.advise.summary import Advice, Option
 
+ROW_INCHES: Final = 0.55
+# With fewer rows, the bars would become blocks.
+LEAST_ROWS: Final = 3
 
-def draw_frontier(advice: Advice, footnote: str) -> Figure:
+
+def draw_frontier(advice: Advice, finding: str, caption: Sequence[str]) -> Figure:
     options = advice.options
     costs = [main_cost(option, advice) for option in options]
-    is_forced = any(
-        option.outcome and option.outcome.forced > option.outcome.losing for option in options
-    )
-    legend = []
-    if any(cost.mark for cost in costs):
-        legend.append("Hollow bars are bounds or inconclusive.")
-    if origin_notes(cost.added for cost in costs):
-        legend.append(f"Values with {NOT_MEASURED} were not measured at that k.")
-    if is_forced:
-        legend.append("Pale bars are forced promotions, which risked data loss.")
-    width, height = report_charts.MAIN_SIZE_INCHES
     with report_charts.style():
-        figure = report_charts.new_figure(
-            "Cost and data loss",
-            " ".join(legend),
-            footnote,
-            (width, max(height, 0.4 * len(options))),
-        )
-        grid = {"left": 0.17, "right": 0.98, "top": 0.76, "wspace": 0.08}
-        latency, loss = figure.subplots(1, 2, sharey=True, gridspec_kw=grid)
+        figure = report_charts.new_figure(ROW_INCHES * (len(options) + 1))
+        latency, loss = figure.subplots(1, 2, sharey=True)
         bars = latency.barh(
-            [label_of(option, advice) + ("" if option.quorum else "\nasync") for option in options],
+            [_name(option, advice) for option in options],
             [max(cost.added.value, 0) if cost.added else 0 for cost in costs],
             height=0.6,
             color=["white" if cost.mark else BLUE for cost in costs],
             edgecolor=BLUE,
         )
-        latency.bar_label(bars, added_column("", costs).short, padding=4, size=13)
-        latency.set(title=f"Latency added to\n{metric_of(advice)} (ms)", xmargin=0.5, xticks=[])
+        decimals = latency_decimals(cost.added.value for cost in costs if cost.added)
+        texts = [
+            cost.added.text(decimals, sign=True) if cost.added else "unknown" for cost in costs
+        ]
+        latency.bar_label(bars, texts, padding=4)
+        latency.set(title=_latency_title(advice), xmargin=0.5, xticks=[])
         latency.set_xlim(left=0)
-        loss.set(title="Failovers with\ndata loss", xlim=(0, 2), xticks=[])
-        loss.invert_yaxis()
+        loss.set(title="Failovers with data loss", xlim=(0, 1.9), xticks=[])
+        loss.set_ylim(max(len(options), LEAST_ROWS) - 0.5, -0.5)
         for row, option in enumerate(options):
             _draw_loss(loss, row, option, "local: " if option.engine in advice.existing else "")
             if option in advice.recommended_options:
-                latency.get_yticklabels()[row].set(weight="bold", color=BLUE, size=15)
+                latency.get_yticklabels()[row].set(weight="bold", color=GREEN)
         for axes in (latency, loss):
             axes.grid(visible=False)
             axes.spines["bottom"].set_visible(False)
+        explain_marks(
+            latency, [cost.added for cost in costs if cost.added], finding, are_differences=True
+        )
+        title = "Added latency and data loss by write quorum"
+        frame(figure, title=title, finding=finding, caption=caption)
     return figure
+
+
+def _name(option: Option, advice: Advice) -> str:
+    lines = [label_of(option, advice)]
+    if not option.quorum:
+        lines.append("async")
+    if option in advice.recommended_options:
+        lines.append("recommended")
+    return "\n".join(lines)
+
+
+def _latency_title(advice: Advice) -> str:
+    metric = metric_of(advice)
+    if metric == "median":
+        return "Added median latency (ms)"
+    return f"Latency (ms) added to\n{shortened(metric)}"
 
 
 def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
@@ -92,7 +105,9 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
         # The bound on the risk is left to the table: it mostly reflects the number of failovers.
         if forced > losing:
             label += f"\n{outcome.forced:,} forced"
-    pale = axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
-    solid = axes.barh(row, losing, height=0.6, color=VERMILLION)
-    colour = VERMILLION if losing else INK
-    axes.bar_label(pale if forced > losing else solid, [label], padding=4, size=13, color=colour)
+    bar = axes.barh(row, losing, 0.6, color=VERMILLION, label="lost data" if losing else None)
+    if forced > losing:
+        meaning = "forced: promoted without proof that the node had every acknowledged write"
+        pale = report_charts.faded(VERMILLION, 0.7)
+        bar = axes.barh(row, forced, 0.6, color=pale, zorder=0.9, label=meaning)
+    axes.bar_label(bar, [label], padding=4, color=VERMILLION if losing else INK)

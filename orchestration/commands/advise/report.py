@@ -35,7 +35,7 @@ from orchestration.report.document import (
     Prose,
     Section,
 )
-from orchestration.report.markup import literal
+from orchestration.report.markup import literal, plain
 from orchestration.report.media import render_markdown
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import (
@@ -43,12 +43,12 @@ from orchestration.text import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from orchestration.commands.advise.summary import Advice, ExistingCluster, Option
 
 
-def document(advice: Advice, footnote: str) -> Document:
+def document(advice: Advice, footnote: str, caption: Sequence[str] = ()) -> Document:
     decision = decide(advice)
     memos = [memo.sections(option, advice) for option in advice.described_options]
     evidence, *further = tables(advice)
@@ -57,20 +57,21 @@ def document(advice: Advice, footnote: str) -> Document:
     below = []
     # On the user's own cluster, the first screen is about one change, and not about every k.
     if advice.existing and advice.chosen:
-        caption = " ".join(filter(None, [evidence.caption, *map(str, marks)]))
-        below = [replace(evidence, heading="Results at each k", caption=caption)]
+        legend = " ".join(filter(None, [evidence.caption, *map(str, marks)]))
+        below = [replace(evidence, heading="Results at each k", caption=legend)]
         shown = (option_with_same_cost(option, advice) for option in advice.described_options)
         marks = cautions_of([main_cost(each, advice) for each in shown if each and each.latency])
+    sentence = headline(advice, decision)
     return Document(
         name="advice",
         index_url="../index.html",
         judgements=[Judgement("Result", decision.status.badge, decision.status.tone)],
-        sentence=headline(advice, decision),
+        sentence=sentence,
         results=[*memo.results(advice)],
         chart=Chart(
             name="frontier",
             shows="The added latency of each k, beside its failovers with data loss",
-            draw=lambda: draw_frontier(advice, footnote),
+            draw=lambda: draw_frontier(advice, plain(sentence), caption),
             is_empty=all(option.hidden for option in advice.options),
         ),
         table=None if below else evidence,

@@ -8,11 +8,14 @@ from typing import TYPE_CHECKING
 
 from orchestration.commands.chaos import results
 from orchestration.commands.chaos.results import SHOWN_S, STEP_S, ChaosRun, fault_name
+from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.report import charts, history_chart, sections
-from orchestration.report.charts import INK, MAIN_SIZE_INCHES, PALE, VERMILLION
+from orchestration.report.chart_frame import add_note, frame
+from orchestration.report.charts import INK, PALE, VERMILLION
 from orchestration.report.document import Chart, Curves
-from orchestration.text import count
+from orchestration.report.markup import plain
+from orchestration.text import count, seconds, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,26 +30,29 @@ if TYPE_CHECKING:
 
 PANEL_INCHES = 1.5
 BAR_INCHES = 0.7
-LEGEND_COLUMNS = 6
 
 
-def draw_losses(plan: ChaosPlan, outcomes: Sequence[QuorumOutcome], footnote: str) -> Figure:
-    size_inches = (MAIN_SIZE_INCHES[0], BAR_INCHES * (len(outcomes) + 2))
+def draw_losses(
+    plan: ChaosPlan, outcomes: Sequence[QuorumOutcome], caption: Sequence[str]
+) -> Figure:
     with charts.style():
-        figure = charts.new_figure("Data loss at each k", "", footnote, size_inches)
-        axes = figure.add_axes((0.13, 0.15, 0.5, 0.72))
+        figure = charts.new_figure(BAR_INCHES * (len(outcomes) + 1))
+        axes = figure.subplots()
         names = [f"k={outcome.k}" if outcome.k else "k=0\nasync" for outcome in outcomes]
         # Without a bar for all failovers, a run that lost nothing would have an empty chart.
-        bars = axes.barh(names, [100] * len(outcomes), height=0.6, color=PALE)
+        bars = axes.barh(names, [100] * len(outcomes), 0.6, color=PALE, label="all failovers")
         percents = [100 * outcome.losing / max(outcome.faults, 1) for outcome in outcomes]
-        axes.barh(names, percents, height=0.6, color=VERMILLION)
+        if any(percents):
+            axes.barh(names, percents, 0.6, color=VERMILLION, label="lost acknowledged writes")
         texts = [_loss_label(plan, outcome) for outcome in outcomes]
-        labels = axes.bar_label(bars, texts, padding=8, size=13, annotation_clip=False)
+        labels = axes.bar_label(bars, texts, padding=8, annotation_clip=False)
         for label, outcome in zip(labels, outcomes, strict=True):
             label.set_color(VERMILLION if outcome.lost else INK)
         axes.set(xlim=(0, 100), xlabel="Failovers with data loss (%)")
         axes.invert_yaxis()
         axes.grid(visible=False)
+        finding = plain(results.headline(outcomes, plan))
+        frame(figure, title="Data loss by write quorum", finding=finding, caption=caption)
     return figure
 
 
@@ -71,50 +77,47 @@ def drawn_faults(run: ChaosRun) -> list[str]:
     ]
 
 
-def draw_faults(run: ChaosRun, footnote: str) -> Figure:
+def draw_faults(run: ChaosRun, outcomes: Sequence[QuorumOutcome], caption: Sequence[str]) -> Figure:
     faults = drawn_faults(run)
-    width, height = MAIN_SIZE_INCHES
-    subtitle = ""
-    if any(fault != SILENT_FOLLOWER for fault in faults):
-        subtitle = "Shading lasts from the fault to the promotion."
+    finding = _promotion_times(run, faults) or plain(results.headline(outcomes, run.manifest.plan))
     with charts.style():
-        figure = charts.new_figure(
-            "Write throughput around each fault",
-            subtitle,
-            footnote,
-            (width, max(height, PANEL_INCHES * len(faults))),
-        )
+        figure = charts.new_figure(max(charts.PLOT_INCHES, PANEL_INCHES * len(faults)))
         if faults:
             _draw_panels(figure, run, faults)
+        frame(figure, title="Write throughput around each fault", finding=finding, caption=caption)
     return figure
+
+
+def _promotion_times(run: ChaosRun, faults: Sequence[str]) -> str:
+    engine = run.manifest.plan.engine
+    times = [
+        f"{seconds(_median_promotion_s(run, fault))} ({fault_name(fault, engine)})"
+        for fault in faults
+        if fault != SILENT_FOLLOWER
+    ]
+    return f"The median time to the promotion was {series(times)}." if times else ""
 
 
 def _draw_panels(figure: Figure, run: ChaosRun, faults: Sequence[str]) -> None:
     timelines = [timeline for part in run.parts for timeline in part.timeline.values()]
     last_s = max(at_s for at_s, rate in _mean_line(timelines) if rate is not None) + STEP_S / 2
-    margins = {"right": 0.97, "top": 0.84, "hspace": 0.5}
-    figure.subplots(len(faults), sharex=True, gridspec_kw=margins)
+    figure.subplots(len(faults), sharex=True)
     for axes, fault in zip(figure.axes, faults, strict=True):
         _draw_panel(axes, run, fault)
     figure.axes[-1].set(xlim=(SHOWN_S[0], last_s), xlabel="Seconds since the fault")
-    lines = {line.get_label(): line for axes in figure.axes for line in axes.lines}
-    figure.legend(
-        handles=[*lines.values()],
-        loc="lower right",
-        bbox_to_anchor=(0.99, 0.89),
-        ncols=LEGEND_COLUMNS,
-        frameon=False,
-        columnspacing=1,
-        handlelength=1,
-    )
+    drawn = {line.get_label() for axes in figure.axes for line in axes.lines}
+    if omitted := [k for k in run.manifest.plan.quorums if f"k={k}" not in drawn]:
+        add_note(figure.axes[0], f"k={format_quorums(omitted)} omitted: no fault was completed.")
 
 
 def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
     plan = run.manifest.plan
-    axes.set_title(fault_name(fault, plan.engine).capitalize(), size=12, loc="left")
+    axes.set_title(fault_name(fault, plan.engine).capitalize())
     promotion_s = _median_promotion_s(run, fault)
     if fault != SILENT_FOLLOWER:
-        axes.axvspan(0, promotion_s, color=PALE, alpha=0.6, lw=0)
+        axes.axvspan(
+            0, promotion_s, color=PALE, alpha=0.6, lw=0, label="from the fault to the promotion"
+        )
     for k in plan.quorums:
         timelines = [part.timeline.get(fault, ()) for part in run.parts if part.k == k]
         points = [(at_s, rate) for at_s, rate in _mean_line(timelines) if rate is not None]
@@ -177,20 +180,12 @@ def response_times(run: ChaosRun, fault: str) -> Curves:
 
 def _draw_lost(axes: Axes, points: Sequence[tuple[float, float]]) -> None:
     """Hatch the writes that the old leader acknowledged and that were lost in the failover."""
-    seconds, writes = zip(*points, strict=True)
-    axes.fill_between(seconds, writes, hatch="///", fc="white", ec=VERMILLION, lw=0)
-    axes.text(
-        statistics.median(seconds),
-        statistics.median(writes) / 2,
-        "lost",
-        ha="center",
-        va="center",
-        color=VERMILLION,
-        bbox={"facecolor": "white", "edgecolor": "none"},
-    )
+    times_s, writes = zip(*points, strict=True)
+    label = "acknowledged, then lost"
+    axes.fill_between(times_s, writes, hatch="///", fc="white", ec=VERMILLION, lw=0, label=label)
 
 
-def violation_chart(run: ChaosRun, footnote: str) -> list[Chart]:
+def violation_chart(run: ChaosRun, caption: Sequence[str]) -> list[Chart]:
     """Return a chart of a violation at the largest k that has one."""
     violated = [(part, part.contradiction) for part in run.parts if part.contradiction]
     if not violated:
@@ -201,12 +196,14 @@ def violation_chart(run: ChaosRun, footnote: str) -> list[Chart]:
             name="contradiction",
             heading="Example of a violation",
             shows="Client operations around a violation",
-            draw=lambda: _draw_violation(run, part, violation, footnote),
+            draw=lambda: _draw_violation(run, part, violation, caption),
         )
     ]
 
 
-def _draw_violation(run: ChaosRun, part: Part, violation: Contradiction, footnote: str) -> Figure:
+def _draw_violation(
+    run: ChaosRun, part: Part, violation: Contradiction, caption: Sequence[str]
+) -> Figure:
     first, last = violation.witness[0], violation.witness[-1]
     engine = run.manifest.plan.engine
     spans = [
@@ -217,4 +214,4 @@ def _draw_violation(run: ChaosRun, part: Part, violation: Contradiction, footnot
         and fault.began_ns < last.start_ns
     ]
     sentence = f"At k={part.k}, {violation.sentence}."
-    return history_chart.draw(violation.operations, violation.witness, sentence, footnote, spans)
+    return history_chart.draw(violation.operations, violation.witness, sentence, caption, spans)

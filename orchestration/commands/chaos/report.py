@@ -80,7 +80,7 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
             *other_charts,
             _checks_table(summary),
             _writes_table(plan, summary),
-            *charts.violation_chart(run, footnote(run, summary)),
+            *charts.violation_chart(run, _caption(plan)),
             _violations_table(run),
             *(charts.response_times(run, fault) for fault in charts.drawn_faults(run)),
             _method(run.manifest),
@@ -104,7 +104,7 @@ def _charts(run: ChaosRun, summary: ChaosSummary) -> list[Chart]:
     throughput = Chart(
         name="outage",
         shows="Acknowledged writes per second around each fault",
-        draw=lambda: charts.draw_faults(run, footnote(run, summary)),
+        draw=lambda: charts.draw_faults(run, summary.outcomes, _caption(plan)),
         is_empty=not charts.drawn_faults(run),
     )
     if not (plan.leader_faults and summary.outcomes):
@@ -112,7 +112,7 @@ def _charts(run: ChaosRun, summary: ChaosSummary) -> list[Chart]:
     losses = Chart(
         name="data_loss",
         shows="The failovers with data loss and the lost writes at each k",
-        draw=lambda: charts.draw_losses(plan, summary.outcomes, footnote(run, summary)),
+        draw=lambda: charts.draw_losses(plan, summary.outcomes, _caption(plan)),
     )
     return [losses, replace(throughput, heading="Write throughput around each fault")]
 
@@ -392,12 +392,12 @@ def _time_to_promotion(fault: Round) -> str:
 
 
 def describe_cluster(plan: ChaosPlan) -> str:
-    """Return "postgres with 2 standbys and link delays of 0 to 5 ms"."""
+    """Return "postgres with 2 standbys and simulated link delays of 0 to 5 ms"."""
     engine = plan.engine
     name = engine.display_name
     low, high = map(exact, plan.delay_ms)
     span = low if low == high else f"{low} to {high}"
-    delays = f"link delays of {span} ms" if max(plan.delay_ms) else "no link delays"
+    delays = f"simulated link delays of {span} ms" if max(plan.delay_ms) else "no link delays"
     return f"{name} with {count(plan.cluster.followers, engine.follower_noun)} and {delays}"
 
 
@@ -446,6 +446,14 @@ def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
         "seed": str(plan.seed),
     }
     return {name: text for name, text in settings.items() if text}
+
+
+def _caption(plan: ChaosPlan) -> list[str]:
+    load = f"up to {exact(plan.rate_per_s)} operations/s"
+    return [
+        f"Cluster: {describe_cluster(plan)}.",
+        f"{wording.ack_in_short(plan.cluster.ack)} Load: {load}.",
+    ]
 
 
 def footnote(run: ChaosRun, summary: ChaosSummary) -> str:

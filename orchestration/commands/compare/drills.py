@@ -21,6 +21,7 @@ from orchestration.commands.drill.results import summarise
 from orchestration.commands.drill.summary import DrillSummary
 from orchestration.errors import ExitCode
 from orchestration.report import charts
+from orchestration.report.chart_frame import add_note, frame
 from orchestration.report.document import (
     Caution,
     Chart,
@@ -32,7 +33,7 @@ from orchestration.report.document import (
     Tone,
     words,
 )
-from orchestration.report.markup import literal
+from orchestration.report.markup import literal, plain
 from orchestration.text import ABSENT, count, exact, seconds, series
 
 if TYPE_CHECKING:
@@ -198,6 +199,7 @@ def _document(
         )
     method = _METHOD.format(margin=exact(comparison.margin_percent), chance=MAX_CHANCE)
     footnote = f"BASE: {comparison.base}\nNEW: {comparison.new}"
+    caption = [f"{side}: {_conditions(run.manifest)}." for side, run in runs.items()]
     return Document(
         name=NAME,
         sentence=comparison.sentence,
@@ -205,7 +207,7 @@ def _document(
         chart=Chart(
             name=NAME,
             shows="The worst outage of each drill",
-            draw=lambda: _draw(metrics, footnote),
+            draw=lambda: _draw(metrics, plain(comparison.sentence), caption),
             is_empty=not any(metric.base or metric.new for metric in metrics.values()),
         ),
         table=Table(
@@ -227,19 +229,27 @@ def _document(
 
 def _describe(run: records.DrillRun, summary: DrillSummary) -> str:
     manifest = run.manifest
-    quorum = manifest.revealed.quorum
-    replication = f"{manifest.replication or ''} {f'(k={quorum})' if quorum else ''}".strip()
     outages = count(len(summary.outages), "outage")
-    return literal(", ".join(filter(None, (manifest.label or manifest.run, replication, outages))))
+    parts = manifest.label or manifest.run, _replication(manifest), outages
+    return literal(", ".join(filter(None, parts)))
 
 
-def _draw(metrics: dict[str, Metric], footnote: str) -> "Figure":
-    subtitle = "Failed requests are the mean per outage." if "app_errors" in metrics else ""
+def _conditions(manifest: records.DrillManifest) -> str:
+    rate = f"{exact(manifest.plan.rate_per_s)} writes/s"
+    return ", ".join(
+        filter(None, (manifest.label, manifest.engine_version, _replication(manifest), rate))
+    )
+
+
+def _replication(manifest: records.DrillManifest) -> str:
+    quorum = manifest.revealed.quorum
+    return f"{manifest.replication or ''} {f'(k={quorum})' if quorum else ''}".strip()
+
+
+def _draw(metrics: dict[str, Metric], finding: str, caption: Sequence[str]) -> "Figure":
     with charts.style():
-        figure = charts.new_figure(
-            "The worst outage of each drill", subtitle, footnote, charts.MAIN_SIZE_INCHES
-        )
-        panels = figure.subplots(len(metrics), gridspec_kw={"hspace": 0.7, "top": 0.8})
+        figure = charts.new_figure()
+        panels = figure.subplots(len(metrics))
         for axes, (name, metric) in zip(panels, metrics.items(), strict=True):
             spans = [metric.base, metric.new]
             worst = [
@@ -248,8 +258,11 @@ def _draw(metrics: dict[str, Metric], footnote: str) -> "Figure":
             lengths = [span.extremes[-1].most if span else 0 for span in spans]
             bars = axes.barh([*RUN_COLOURS], lengths, color=[*RUN_COLOURS.values()])
             axes.bar_label(bars, [_text(name, span) for span in worst], padding=4)
-            axes.set_title(LABELS[name].capitalize(), loc="left", fontsize=12, pad=2)
+            axes.set_title(LABELS[name].capitalize(), pad=2)
             axes.set(xlim=(0, (1.4 * max(lengths)) or 1), ylim=(1.5, -0.5), xticks=[])
             axes.grid(visible=False)
             axes.spines["bottom"].set_visible(False)
+        if "app_errors" in metrics:
+            add_note(panels[0], "Failed requests are the mean per outage.")
+        frame(figure, title="The worst outage of each drill", finding=finding, caption=caption)
     return figure

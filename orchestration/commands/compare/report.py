@@ -24,7 +24,9 @@ from orchestration.findings import wording
 from orchestration.findings.validity import RATE
 from orchestration.findings.wording import labels, listed
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
+from orchestration.report.chart_frame import add_note, explain, frame
+from orchestration.report.chart_marks import explain_marks
+from orchestration.report.charts import BLUE, GREY, INK, INTERVAL_LABEL, PALE, VERMILLION
 from orchestration.report.document import (
     Caution,
     Chart,
@@ -38,7 +40,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.marks import UPPER_BOUND, cautions, origin_notes
-from orchestration.report.markup import literal
+from orchestration.report.markup import literal, plain
 from orchestration.report.sections import PERCENTILES, name_column
 from orchestration.runs.records import response_histogram
 from orchestration.text import ABSENT, fixed, latency_decimals, series, shortened
@@ -81,6 +83,7 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
     main = _main_rows(comparison)
     runs = {"BASE": base, "NEW": new}
     footnote = "\n".join(f"{name}: {wording.footnote(run)}" for name, run in runs.items())
+    caption = _caption(base, new)
     changed = [row for row in rows if row.metric.verdict in WORSE + BETTER]
     return Document(
         name=NAME,
@@ -92,7 +95,7 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
         chart=Chart(
             name=NAME,
             shows="The main changes, with their confidence intervals and noise floors",
-            draw=lambda: draw_changes(main, footnote),
+            draw=lambda: draw_changes(main, plain(comparison.sentence), caption),
             is_empty=not any(row.metric.change_percent for row in main),
         ),
         table=Table(columns=_columns(main), look="named"),
@@ -104,7 +107,7 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
                 heading=SPECTRA_TITLE,
                 name=SPECTRA,
                 shows="Latency percentiles of both runs, in one panel per configuration",
-                draw=lambda: draw_spectra(comparison, base, new, footnote),
+                draw=lambda: draw_spectra(comparison, base, new, caption),
                 is_empty=not comparison.configurations,
             ),
         ],
@@ -121,6 +124,18 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
         ],
         footnote=footnote,
     )
+
+
+def _caption(base: Run, new: Run) -> list[str]:
+    """Return the conditions that both runs share, or else a line for each."""
+    if wording.caption(base) == wording.caption(new):
+        return wording.caption(base)
+    return [
+        f"{name}: {wording.cluster(run)} ({run.manifest.ack}), "
+        f"{wording.load(run.rows[0], wording.request_noun(run.manifest))}."
+        for name, run in {"BASE": base, "NEW": new}.items()
+        if run.rows
+    ]
 
 
 def _main_rows(comparison: Comparison) -> list[Row]:
@@ -299,20 +314,14 @@ AXIS_REACH = 1.9
 OUTLIER_RATIO = 5.0
 # No metric can fall by more.
 LOWEST_PERCENT = -100.0
-ROW_INCHES = 0.3
+ROW_INCHES = 0.42
 
 
-def draw_changes(rows: Sequence[Row], footnote: str) -> Figure:
-    width, height = report_charts.MAIN_SIZE_INCHES
+def draw_changes(rows: Sequence[Row], finding: str, caption: Sequence[str]) -> Figure:
     with report_charts.style():
-        figure = report_charts.new_figure(
-            "Changes from BASE to NEW",
-            "Lines are 95% confidence intervals, and gray bands show the noise floor.",
-            footnote,
-            (width, max(height, ROW_INCHES * len(rows))),
-        )
-        axes = figure.add_axes((0.24, 0.14, 0.72, 0.72))
-        axes.set(xlim=_reach([row.metric for row in rows]), xlabel="change in NEW (%)")
+        figure = report_charts.new_figure(ROW_INCHES * (len(rows) + 2))
+        axes = figure.subplots()
+        axes.set(xlim=_reach([row.metric for row in rows]), xlabel="Change in NEW (%)")
         axes.set_yticks(
             range(len(rows)), [fill(shortened(_name(row), 40), 22) for row in rows], size=11
         )
@@ -321,6 +330,8 @@ def draw_changes(rows: Sequence[Row], footnote: str) -> Figure:
         axes.axvline(0, color=GREY, lw=0.8)
         for position, row in enumerate(rows):
             _draw_change(axes, position, row.metric)
+        explain_marks(axes, [], finding)
+        frame(figure, title="Changes from BASE to NEW", finding=finding, caption=caption)
     return figure
 
 
@@ -340,24 +351,28 @@ def _draw_change(axes: Axes, row: int, metric: MetricChange) -> None:
         axes.text(0, row, f" {metric.verdict}", va="center", color=GREY, style="italic")
         return
     low, estimate, high = metric.change_percent
-    axes.fill_between(both_ways(metric.floor_percent), row - 0.3, row + 0.3, color=PALE, lw=0)
-    colour = _colour_of(metric)
+    floor = both_ways(metric.floor_percent)
+    axes.fill_between(floor, row - 0.3, row + 0.3, color=PALE, lw=0, label="noise floor")
+    colour, meaning = _look_of(metric)
     left, right = axes.get_xlim()
     bar = [min(max(end, left), right) for end in (low, high)]
     axes.plot(bar, [row, row], color=colour, lw=2, solid_capstyle="butt")
+    explain(axes, INTERVAL_LABEL, color=GREY, lw=2)
     for limit, marker, is_past in ((left, "<", low < left), (right, ">", high > right)):
         if is_past:
             axes.plot([limit], [row], marker, ms=6, color=colour, clip_on=False)
+            explain(axes, "beyond the scale", marker=marker, ls="", color=GREY)
     inside = "white" if metric.verdict == "unclear" else colour
-    axes.plot([estimate], [row], "o", ms=8, color=colour, mfc=inside)
+    axes.plot([estimate], [row], "o", ms=8, color=colour, mfc=inside, label=meaning)
 
 
-def _colour_of(metric: MetricChange) -> str:
+def _look_of(metric: MetricChange) -> tuple[str, str]:
+    """Return the color of a change, and its meaning."""
     if metric.verdict in WORSE:
-        return VERMILLION
+        return VERMILLION, "worse"
     if metric.verdict in BETTER:
-        return BLUE
-    return INK
+        return BLUE, "better"
+    return INK, "hollow: unclear" if metric.verdict == "unclear" else "no change"
 
 
 # --------------------------------------------------------------------------------------------------
@@ -366,12 +381,13 @@ def _colour_of(metric: MetricChange) -> str:
 # They are drawn, not tested: a distance of whole distributions, such as Kolmogorov and Smirnov's,
 # is blind to the tail, where a hundredth of all requests can wait ten times as long.
 
-SPECTRA_TITLE = "Latency distributions"
-MOST_PANELS, PANELS_PER_ROW = 12, 4
-TICK_PERCENTS = (0, 50, 90, 99, 99.9, 99.99, 99.999)
+SPECTRA_TITLE = "Latency by percentile in both runs"
+MOST_PANELS, PANELS_PER_ROW = 12, 3
+PANEL_INCHES = 1.7
+TICK_PERCENTS = (0, 90, 99, 99.9, 99.999)
 
 
-def draw_spectra(comparison: Comparison, base: Run, new: Run, footnote: str) -> Figure:
+def draw_spectra(comparison: Comparison, base: Run, new: Run, caption: Sequence[str]) -> Figure:
     """Return the chart of the configurations that both runs have, at most `MOST_PANELS`."""
     names = labels(comparison.configurations)
     runs = [matched_trials(base, new), matched_trials(new, base)]
@@ -381,22 +397,24 @@ def draw_spectra(comparison: Comparison, base: Run, new: Run, footnote: str) -> 
     ]
     drawn = [(name, curves) for name, curves in panels if all(len(x) for x, _ in curves)]
     shown = drawn[:MOST_PANELS]
-    subtitle = "Latency in ms by percentile, over all trials. BASE is gray, and NEW is purple."
-    if len(drawn) > len(shown):
-        subtitle += f" Only the first {MOST_PANELS} of {len(drawn)} configurations are shown."
+    omitted = [name for name, _ in panels if name not in dict(shown)]
+    rows = max(1, math.ceil(len(shown) / PANELS_PER_ROW))
+    columns = max(1, math.ceil(len(shown) / rows))
     with report_charts.style():
-        figure = report_charts.new_figure(SPECTRA_TITLE, subtitle, footnote)
-        if not shown:
-            figure.text(0.5, 0.5, "There are too few samples.", ha="center", color=GREY)
-            return figure
-        figure.supxlabel("percentile", y=0.125, size=12)
-        rows = math.ceil(len(shown) / PANELS_PER_ROW)
-        columns = math.ceil(len(shown) / rows)
-        grid = figure.add_gridspec(
-            *(rows, columns), left=0.06, right=0.98, top=0.82, bottom=0.2, hspace=0.5, wspace=0.25
-        )
-        for index, (name, curves) in enumerate(shown):
-            _draw_spectra_panel(figure.add_subplot(grid[divmod(index, columns)]), name, curves)
+        figure = report_charts.new_figure(max(report_charts.PLOT_INCHES, PANEL_INCHES * rows))
+        grid = figure.subplots(rows, columns, squeeze=False)
+        for axes, (name, curves) in zip(grid.flat, shown, strict=False):
+            _draw_spectra_panel(axes, name, curves)
+            axes.set_xlabel("Percentile", size=9)
+        for axes in grid.flat[len(shown) :]:
+            axes.set_axis_off()
+        for axes in grid[:, 0]:
+            axes.set_ylabel("Latency (ms)", size=9)
+        if omitted:
+            add_note(grid[0, 0], f"Omitted for lack of samples or room: {'; '.join(omitted)}.")
+        finding = plain(comparison.sentence)
+        explain_marks(grid[0, 0], [], finding)
+        frame(figure, title=SPECTRA_TITLE, finding=finding, caption=caption)
     return figure
 
 
@@ -414,9 +432,9 @@ def _draw_spectra_panel(
 ) -> None:
     from matplotlib.ticker import MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
-    axes.set_title(name, size=12, loc="left")
-    for (share, latency_ms), colour in zip(curves, RUN_COLOURS.values(), strict=True):
-        axes.plot(1 / (1 - share), latency_ms, lw=1.8, color=colour)
+    axes.set_title(name, size=10)
+    for (share, latency_ms), (side, colour) in zip(curves, RUN_COLOURS.items(), strict=True):
+        axes.plot(1 / (1 - share), latency_ms, lw=1.8, color=colour, label=side)
     furthest = max(share[-1] for share, _ in curves)
     axes.set_ylim(0, 1.05 * max(latency_ms[-1] for _, latency_ms in curves))
     report_charts.set_percent_axis(axes, furthest, TICK_PERCENTS)

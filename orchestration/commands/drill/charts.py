@@ -6,15 +6,18 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
+from orchestration.commands.drill import sentences
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Reads
 from orchestration.commands.drill.summary import ApplicationResult, DrillSummary, ReaderResult
 from orchestration.report import charts
+from orchestration.report.chart_frame import add_note, frame
+from orchestration.report.markup import plain
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-TIMELINE: Final = "Writes during the drill"
+TIMELINE: Final = "Throughput during the drill"
 VISIBILITY: Final = "Time until the reader saw a write"
 # The timeline uses the largest unit of which the drill lasted at least five.
 _TIME_UNITS: Final = {"Hours": 3_600, "Minutes": 60, "Seconds": 1}
@@ -22,7 +25,7 @@ REQUESTS_PER_STEP: Final = 8
 
 
 def draw_timeline(
-    run: DrillRun, summary: DrillSummary, footnote: str, title: str = TIMELINE
+    run: DrillRun, summary: DrillSummary, caption: Sequence[str], title: str = TIMELINE
 ) -> "Figure":
     timeline, outages = summary.timeline, summary.outages
     unit = next((name for name, s in _TIME_UNITS.items() if summary.duration_s >= 5 * s), "Seconds")
@@ -33,20 +36,27 @@ def draw_timeline(
         return [writes / timeline.step_s for writes in counts]
 
     with charts.style():
-        subtitle = f"The drill began at {run.manifest.began_at:%Y-%m-%d %H:%M:%S %z}."
-        figure = charts.new_figure(title, subtitle, footnote, charts.MAIN_SIZE_INCHES)
+        figure = charts.new_figure()
         app = summary.application
-        axes = figure.add_axes((0.12, 0.48, 0.85, 0.24) if app else (0.12, 0.2, 0.85, 0.52))
+        panels = figure.subplots(2 if app else 1, sharex=True, squeeze=False)[:, 0]
+        axes = panels[0]
         # With this transform, y is a fraction of the plot's height.
         edge: dict[str, Any] = {"transform": axes.get_xaxis_transform(), "clip_on": False}
         acknowledged = rates(timeline.acknowledged)
-        axes.stairs(acknowledged, edges, color=charts.BLUE, lw=1.6, label="acknowledged", zorder=3)
+        axes.stairs(acknowledged, edges, color=charts.BLUE, lw=1.6, label="succeeded", zorder=3)
         if any(timeline.failed) or (app and any(app.failed)):
-            axes.stairs(rates(timeline.failed), edges, color=charts.GREY, label="not acknowledged")
+            axes.stairs(
+                rates(timeline.failed), edges, color=charts.GREY, label="failed or timed out"
+            )
         if summary.lost:
             lost = rates(timeline.lost)
             axes.stairs(
-                lost, edges, color=charts.VERMILLION, fill=True, label="later lost", zorder=2
+                lost,
+                edges,
+                color=charts.VERMILLION,
+                fill=True,
+                label="acknowledged, then lost",
+                zorder=2,
             )
         if outages:
             spans = [
@@ -56,29 +66,37 @@ def draw_timeline(
             # An outline keeps a short outage visible in a long drill, but many would fill the plot.
             outline = min(1, 20 / len(outages))
             axes.broken_barh(
-                spans, (0, 1), color=charts.PALE, lw=outline, zorder=0, label="outage", **edge
+                spans,
+                (0, 1),
+                color=charts.PALE,
+                lw=outline,
+                zorder=0,
+                label="database outage",
+                **edge,
             )
         if summary.lost and timeline.step_s > 1:  # the area of a loss may be too small to see
             losses = [start for start, writes in zip(edges, timeline.lost, strict=False) if writes]
-            axes.plot(losses, [0] * len(losses), "s", color=charts.VERMILLION, **edge)
+            label = "time of a loss"
+            axes.plot(losses, [0] * len(losses), "s", color=charts.VERMILLION, label=label, **edge)
         if summary.rounds:
             starts = [round_.start_ns / NS_PER_S / unit_s for round_ in summary.rounds]
-            axes.plot(starts, [1.02] * len(starts), "v", color=charts.INK, label="trigger", **edge)
-        axes.set(xlabel=f"{unit} since the start", ylabel="Writes/s", ylim=(0, None))
+            label = "fault triggered"
+            axes.plot(starts, [1.03] * len(starts), "v", color=charts.INK, label=label, **edge)
+        axes.set(ylabel="Writes/s", ylim=(0, None))
+        began_at = f"{run.manifest.began_at:%Y-%m-%d %H:%M:%S %z}"
+        panels[-1].set_xlabel(f"{unit} since the start ({began_at})")
         # The last step is incomplete.
         axes.set_xlim(0, max(edges[-2], edges[1]))
-        figure.legend(
-            loc="lower left", bbox_to_anchor=(0.01, 0.74), ncols=3, fontsize=11, frameon=False
-        )
         if app:
-            below = figure.add_axes((0.12, 0.2, 0.85, 0.24), sharex=axes)
+            below = panels[1]
             _draw_requests(below, app, edges, timeline.step_s)
             for outage in outages:
                 span = outage.start_s / unit_s, outage.end_s / unit_s
                 below.axvspan(*span, color=charts.PALE, lw=0, zorder=0)
-            below.set(xlabel=axes.get_xlabel(), ylabel="Application\nrequests/s", ylim=(0, None))
-            axes.set(xlabel="", ylabel="Database\nwrites/s")
-            axes.tick_params(labelbottom=False)
+            below.set(ylabel="Application: requests/s", ylim=(0, None))
+            axes.set(ylabel="Database: writes/s")
+            figure.align_ylabels()
+        frame(figure, title=title, finding=plain(sentences.headline(summary)), caption=caption)
     return figure
 
 
@@ -99,7 +117,7 @@ def _draw_requests(
     axes.stairs(rates(app.failed), merged_edges, color=charts.GREY)
 
 
-def draw_visibility(run: DrillRun, reader: ReaderResult, footnote: str) -> "Figure":
+def draw_visibility(run: DrillRun, reader: ReaderResult, caption: Sequence[str]) -> "Figure":
     visible = Counter({0.0: 0})
     for reads in run.events(Reads):
         visible.update(reads.visible_ms)
@@ -107,14 +125,14 @@ def draw_visibility(run: DrillRun, reader: ReaderResult, footnote: str) -> "Figu
     total = max(visible.total() + reader.never_visible, 1)
     percents = [100 * writes / total for writes in accumulate(counts)]
     with charts.style():
-        figure = charts.new_figure(
-            VISIBILITY, "Times include the reader's round trip.", footnote, charts.MAIN_SIZE_INCHES
-        )
-        axes = figure.add_axes((0.12, 0.2, 0.85, 0.6))
+        figure = charts.new_figure()
+        axes = figure.subplots()
         axes.step(delays_ms, percents, where="post", color=charts.BLUE, lw=2)
         # One write that waited for a failover would otherwise hide all others.
         axes.set_xlim(0, 1.2 * (reader.p99_ms or delays_ms[-1] or 1))
         axes.set(
             xlabel="Time since the acknowledgment (ms)", ylabel="Writes visible (%)", ylim=(0, 102)
         )
+        add_note(axes, "Times include the reader's round trip.")
+        frame(figure, title=VISIBILITY, finding=sentences.reader_headline(reader), caption=caption)
     return figure

@@ -85,7 +85,7 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
         f"{exact(plan.rate_per_s)} writes/s."
     )
     footnote = conditions.replace("\n", " ") + f"\n{summary.run}"
-    chart, *other_charts = _charts(run, summary, footnote)
+    chart, *other_charts = _charts(run, summary)
     warnings = [*sentences.warnings(summary)]
     if summary.doubts:
         reasons = series(summary.doubts)
@@ -123,12 +123,17 @@ def _status(manifest: DrillManifest, summary: DrillSummary) -> Status:
     return "unknown" if doubts else "undecided"
 
 
-def _charts(run: DrillRun, summary: DrillSummary, footnote: str) -> list[Chart]:
+def _charts(run: DrillRun, summary: DrillSummary) -> list[Chart]:
     """Return the main chart first."""
+    manifest = run.manifest
+    load = f"{exact(manifest.plan.rate_per_s)} writes/s"
+    if summary.application:
+        load += ", and the application's requests"
+    caption = [f"Cluster: {manifest.engine_version} ({manifest.durability}).", f"Load: {load}."]
     timeline = Chart(
         name="timeline",
         shows=charts.TIMELINE,
-        draw=lambda: charts.draw_timeline(run, summary, footnote),
+        draw=lambda: charts.draw_timeline(run, summary, caption),
         is_empty=not summary.duration_s,
     )
     if not (reader := summary.reader) or not reader.writes:
@@ -136,7 +141,7 @@ def _charts(run: DrillRun, summary: DrillSummary, footnote: str) -> list[Chart]:
     visibility = Chart(
         name="visibility",
         shows=charts.VISIBILITY,
-        draw=lambda: charts.draw_visibility(run, reader, footnote),
+        draw=lambda: charts.draw_visibility(run, reader, caption),
     )
     return [timeline, visibility] if summary.outages or summary.lost else [visibility, timeline]
 

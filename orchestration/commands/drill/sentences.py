@@ -124,7 +124,7 @@ def _database_headline(summary: DrillSummary) -> str:
     if summary.doubts:
         return "The drill is inconclusive."
     if summary.reader and not summary.has_fault:
-        return _reader_headline(summary.reader)
+        return reader_headline(summary.reader)
     if not summary.outages:
         return f"Writes continued without an outage. {_none_lost(summary)}."
     longest = seconds(max(outage.downtime_s for outage in summary.outages))
@@ -141,7 +141,7 @@ def _none_lost(summary: DrillSummary) -> str:
     return f"None of the drill's writes{_client_setting(summary)} was lost"
 
 
-def _reader_headline(reader: ReaderResult) -> str:
+def reader_headline(reader: ReaderResult) -> str:
     if reader.p50_ms is None:
         return "The reader never saw most writes."
     return f"The reader saw half of the writes within {ms(reader.p50_ms)}."

@@ -56,11 +56,13 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
     engine = find(summary.engine)
     faults = summary.faults
     version = next((fault.drill.version for fault in faults if fault.drill), engine.name)
+    followers = count(summary.followers, engine.follower_noun)
+    users = count(summary.users, "user")
     footnote = (
-        f"Rehearsed on a local cluster of {version} with "
-        f"{count(summary.followers, engine.follower_noun)}, k={summary.k} and "
-        f"{count(summary.users, 'user')}.\n{summary.run}"
+        f"Rehearsed on a local cluster of {version} with {followers}, k={summary.k} and {users}."
+        f"\n{summary.run}"
     )
+    caption = [f"Cluster: {version}, local, with {followers} and k={summary.k}.", f"Load: {users}."]
     columns = [
         words("fault", [fault.fault for fault in faults], is_key=True),
         Column("database down", [*map(sentences.database_downtime, faults)]),
@@ -74,7 +76,7 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
         sentence=summary.sentence,
         table=Table(look="words", columns=columns),
         warnings=[*_warnings(run, summary)],
-        blocks=[*_blocks(run, summary, footnote)],
+        blocks=[*_blocks(run, summary, caption)],
         details=[
             Terms(heading="Faults", terms={fault.fault: MEANINGS[fault.fault] for fault in faults}),
             Prose(heading="Method", paragraphs=[_METHOD, _NOT_REHEARSED]),
@@ -180,7 +182,7 @@ def _measured(test: RequirementResult, fault: FaultResult) -> str:
     return f"measured: {drill_sentences.measured_value(test, fault.drill)}"
 
 
-def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iterator[Block]:
+def _blocks(run: RehearsalRun, summary: RehearsalSummary, caption: list[str]) -> Iterator[Block]:
     if run.manifest.message:
         first_line, _, other_lines = run.manifest.message.partition("\n")
         yield Section(heading="Problems", passages=[Passage(literal(first_line), other_lines)])
@@ -188,13 +190,13 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, footnote: str) -> Iter
         yield _writes_table(summary)
     for fault in summary.faults:
         if fault.drill:
-            title = f"During the fault {fault.fault}"
+            title = f"Throughput during the fault {fault.fault}"
             drill_run = results.drill_of(run, fault.fault)
             yield Chart(
                 name=f"timeline-{fault.fault}",
                 heading=fault.fault,
                 shows=title,
-                draw=partial(charts.draw_timeline, drill_run, fault.drill, footnote, title),
+                draw=partial(charts.draw_timeline, drill_run, fault.drill, caption, title),
             )
         if fault.application:
             table = drill_report.request_table(fault.application.kinds)

@@ -1,4 +1,4 @@
-"""The report of a search for the highest rate: its page, its chart and ``saturation.json``."""
+"""The report of a search for the highest rate: its page and ``saturation.json``."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.commands.saturate import results as saturate_results
+from orchestration.commands.saturate.chart import draw_rates
 from orchestration.commands.saturate.next_command import suggest
 from orchestration.commands.saturate.outcome import Status
 from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
@@ -18,11 +19,8 @@ from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
 from orchestration.findings.configurations import configurations_of
 from orchestration.findings.figure import TOO_LOW, UNRELIABLE, text_of
-from orchestration.findings.latencies import latency_figure
 from orchestration.input_files import RUN_DOCUMENT, read_json
-from orchestration.report import charts as report_charts
 from orchestration.report import marks, sections
-from orchestration.report.charts import GREY, MAIN_SIZE_INCHES
 from orchestration.report.document import (
     Caution,
     Chart,
@@ -40,19 +38,14 @@ from orchestration.runner.run_types import RunType
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
-from orchestration.text import ABSENT, exact, fixed, latency_decimals, series
+from orchestration.text import ABSENT, fixed, latency_decimals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
     from orchestration.commands.saturate.results import Point, SaturationSummary
     from orchestration.config.thresholds import Threshold
-    from orchestration.findings.figure import Figure as Latency
-    from orchestration.report.charts import LineEnd
     from orchestration.report.document import Tone
     from orchestration.runs.records import Run
 
@@ -184,13 +177,8 @@ def _method(run: Run) -> Prose:
 # The tables of a search for the highest rate.
 
 
-def _latency(run: Run, k: int, point: Point, name: str) -> Latency | None:
-    trials = [row for row in run.rows if (row.k, row.rate) == (k, point.rate)]
-    return latency_figure(trials, name) if trials else None
-
-
 def _latency_column(run: Run, points: Sequence[tuple[int, Point]], name: str) -> Column:
-    latencies = [_latency(run, k, point, name) for k, point in points]
+    latencies = [saturate_results.latency_at(run, k, point, name) for k, point in points]
     decimals = latency_decimals(latency.value for latency in latencies if latency)
     return Column(f"{name} (ms)", [text_of(latency, decimals) for latency in latencies])
 
@@ -259,101 +247,6 @@ def _rates_table(run: Run, summary: SaturationSummary, objective: Threshold) -> 
         f"A latency with {mark} is {text}." for mark, text in marks.DIRECTIONS.items()
     )
     return Table(heading="All tested rates", columns=columns, caption=caption)
-
-
-# --------------------------------------------------------------------------------------------------
-# Throughput against latency, all k on one chart: a store sustains what lies left of the bend.
-
-ROOM = 1.35
-LABEL_INCHES = 0.3
-
-
-def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
-    run = search.counted
-    curves = [(result, _curve(run, result, summary.quantity)) for result in summary.results]
-    width, height = MAIN_SIZE_INCHES
-    with report_charts.style():
-        figure = report_charts.new_figure(
-            saturate_results.title(summary),
-            _legend(curves),
-            saturate_results.footnote(search.run),
-            (width, max(height, LABEL_INCHES * len(curves))),
-        )
-        axes = figure.add_axes((0.13, 0.15, 0.64, 0.72), yscale="log")
-        labels = [_draw_curve(axes, summary, result, curve) for result, curve in curves if curve]
-        _set_axes(axes, summary)
-        axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls="--", zorder=1)
-        labels.append((axes.get_xlim()[1], summary.limit_ms, "SLO", GREY))
-        report_charts.label_line_ends(axes, labels, size=12)
-    return figure
-
-
-def _curve(run: Run, result: QuorumResult, quantity: str) -> dict[float, Latency]:
-    """Return the latency by offered rate, up to the first rate that did not pass.
-
-    Higher rates were offered but not served, and would pass for throughput in a chart.
-    """
-    return {
-        point.rate: latency
-        for point in result.points
-        if (result.next_rate is None or point.rate <= result.next_rate)
-        and (latency := _latency(run, result.k, point, quantity))
-    }
-
-
-def _legend(curves: Sequence[tuple[QuorumResult, dict[float, Latency]]]) -> str:
-    legend = "Diamonds are the maximum rates. Crosses did not pass."
-    hollow = {
-        latency.mark
-        for result, curve in curves
-        for rate, latency in curve.items()
-        if rate != result.next_rate
-    }
-    if meanings := [text for mark, text in marks.DIRECTIONS.items() if mark in hollow]:
-        legend += f" The latency of a hollow point is {series(meanings, 'or')}."
-    return legend
-
-
-def _draw_curve(
-    axes: Axes, summary: SaturationSummary, result: QuorumResult, curve: dict[float, Latency]
-) -> LineEnd:
-    """Draw one k, and return its label, which points at its maximum rate if it has one."""
-    colour = report_charts.quorum_colour(result.k, summary.followers)
-    axes.plot([*curve], [latency.value for latency in curve.values()], color=colour)
-    labelled = max(curve)
-    for rate, latency in curve.items():
-        marker, size = ("x", 8) if rate == result.next_rate else ("o", 5)
-        if rate == result.rate and not result.reason:
-            marker, size, labelled = "D", 10, rate
-        axes.plot(rate, latency.value, marker, ms=size, **marks.point_style(latency, colour))
-    name = "k unknown" if isinstance(summary.hidden, HiddenQuorum) else f"k={result.k}"
-    return labelled, curve[labelled].value, f"{name}: {_maximum(result)}", colour
-
-
-def _maximum(result: QuorumResult) -> str:
-    if result.found in {"none", "unknown"}:
-        return "none" if result.found == "none" else "inconclusive"
-    rate = f"{saturate_results.rate_in_words(result.rate)}/s"
-    if result.breach:
-        return rate + UNRELIABLE
-    return f"≥ {rate}" if result.found == "at-least" or result.limited_by else rate
-
-
-def _set_axes(axes: Axes, summary: SaturationSummary) -> None:
-    from matplotlib.ticker import LogLocator, NullLocator  # noqa: PLC0415 - see report/charts.py
-
-    low, high = axes.get_ylim()
-    axes.set(
-        xlabel=f"offered {summary.rate_unit}",
-        ylabel=f"{summary.quantity} latency (ms)",
-        xlim=(0, None),
-        ylim=(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM)),
-    )
-    axes.locator_params(axis="x", nbins=5, min_n_ticks=4)
-    axes.yaxis.set_major_locator(LogLocator(10, subs=(1.0, 3.0)))
-    axes.yaxis.set_minor_locator(NullLocator())
-    for axis in (axes.xaxis, axes.yaxis):
-        axis.set_major_formatter(lambda value, _: exact(value))
 
 
 # --------------------------------------------------------------------------------------------------

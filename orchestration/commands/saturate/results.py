@@ -25,6 +25,7 @@ from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
 from orchestration.findings.figure import UNRELIABLE, Figure
 from orchestration.findings.full_machine import is_full, is_machine_full
+from orchestration.findings.latencies import latency_figure
 from orchestration.findings.slo import check_slo, for_slo, may_meet_when_idle
 from orchestration.findings.threshold_results import why_no_request
 from orchestration.findings.validity import latency_refusal
@@ -709,10 +710,22 @@ def why_unknown(trace: Trace) -> str:
     return next(reasons, "its trials had too few samples")
 
 
+def latency_at(run: Run, k: int, point: Point, statistic: str) -> Figure | None:
+    trials = [row for row in run.rows if (row.k, row.rate) == (k, point.rate)]
+    return latency_figure(trials, statistic) if trials else None
+
+
 def footnote(run: Run) -> str:
+    return wording.footnote(run, _trials_in_words(run))
+
+
+def caption(run: Run) -> list[str]:
+    return wording.caption(run, _trials_in_words(run))
+
+
+def _trials_in_words(run: Run) -> str:
     lengths = sorted({row.duration_s for row in run.rows}) or [0.0]
     length = " to ".join(
         exact(round(length_s, 1)) for length_s in dict.fromkeys((lengths[0], lengths[-1]))
     )
-    method = f"{count(len(run.rows), 'trial')} of {length} s (open loop)"
-    return wording.footnote(run, method)
+    return f"{count(len(run.rows), 'trial')} of {length} s (open loop)"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import textwrap
-from itertools import pairwise, product
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from itertools import chain, pairwise, product
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -22,23 +22,28 @@ from orchestration.findings.configurations import measured_ms, response_times
 from orchestration.findings.figure import text_of
 from orchestration.findings.ranking import names_by_cost
 from orchestration.findings.validity import model_of
+from orchestration.report import chart_marks
 from orchestration.report import charts as report_charts
+from orchestration.report.chart_frame import add_note, explain, frame
+from orchestration.report.chart_labels import Label, label_line_ends, label_points
 from orchestration.report.charts import (
     BLUE,
     GREEN,
     GREY,
     INK,
+    INTERVAL_LABEL,
     MANY_KS,
+    PREDICTED,
+    PREDICTED_LABEL,
     PURPLE,
     TICK_PERCENTS,
     VERMILLION,
 )
-from orchestration.report.marks import point_style
-from orchestration.report.markup import spans
-from orchestration.text import count, exact, plural, shortened, span
+from orchestration.report.markup import plain
+from orchestration.text import count, exact, plural, series, shortened, span
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
@@ -46,7 +51,6 @@ if TYPE_CHECKING:
     from orchestration.commands.sweep.results import Summary
     from orchestration.findings.configurations import Configuration
     from orchestration.findings.figure import Figure as Measured
-    from orchestration.report.charts import LineEnd
     from orchestration.runs.records import Run, TrialRow
 
 # --------------------------------------------------------------------------------------------------
@@ -54,106 +58,144 @@ if TYPE_CHECKING:
 
 
 class Series(NamedTuple):
-    """A statistic in the chart. One without values is drawn as a thin line, without its trials."""
+    """A statistic in the chart. Only a main one has its values and its prediction."""
 
     name: str
+    label: str
     colour: str
     marker: str
-    values: Literal["above", "below"] | None = None
+    is_main: bool = False
 
 
-MEAN = Series("mean", BLUE, "o", "below")
-P99 = Series("p99", VERMILLION, "s", "above")
-CATCH_UP = Series("catch-up", GREEN, "o", "above")
-SEED_SERIES = (Series("p50", INK, "o"), Series("p95", PURPLE, "D"), MEAN, P99)
-LINE_LABELS = {"p50": "median", CATCH_UP.name: "mean"}
+MEAN = Series("mean", "mean", BLUE, "o", is_main=True)
+P99 = Series("p99", "p99", VERMILLION, "s")
+CATCH_UP = Series("catch-up", "mean", GREEN, "o", is_main=True)
+SEED_SERIES = (Series("p50", "median", GREY, "o"), Series("p95", "p95", PURPLE, "D"), P99, MEAN)
+LINE_AND_MARKER_SIZES = {MEAN: (2.8, 8), CATCH_UP: (1.6, 5)}
 # The chart of the catch-up time is below that of the latency.
-HEIGHT_RATIOS = (2.3, 1)
-TALL_SIZE_INCHES = (6.4, 5.8)
+HEIGHT_RATIOS = (3, 1)
+TALL_PLOT_INCHES = 4.8
 # The axis is logarithmic if the largest value is more than this many times the largest mean.
 LOG_RATIO = 20.0
-# The width of a character in a label. A phone enlarges labels to 14 points.
-CHARACTER_INCHES = 0.115
+# The width of a character in a label.
+CHARACTER_INCHES = 0.1
 LONGEST_NAME = 24
 NAME_LINES = 4
 
 
-def _main_figure(
-    run: Run, summary: Summary, subtitle: str, title: str = "", *, is_tall: bool = False
-) -> Figure:
-    title = title or "".join(span.text for span in spans(summary.title))
-    size_inches = TALL_SIZE_INCHES if is_tall else report_charts.MAIN_SIZE_INCHES
-    return report_charts.new_figure(title, subtitle, derived.footnote(run), size_inches)
-
-
-def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
-    subtitle = f"Latency of {samples_noun(run, configurations[:1])}"
-    if any(configuration.theory_ms.max for configuration in configurations):
-        subtitle += "; dashed lines are predicted from the link delays"
-    return f"{subtitle}."
-
-
-def draw_quorums(run: Run, summary: Summary, title: str = "") -> Figure:
+def draw_quorums(run: Run, summary: Summary, finding: str = "") -> Figure:
     configurations = summary.configurations
+    finding = finding or f"{plain(summary.title)}."
     catch_ups = [each.catch_up_ms for each in configurations if each.catch_up_ms]
     has_catch_up = any(shown.value for shown in catch_ups)
-    decimals = page_decimals(configurations)
-    statistics = SEED_SERIES if run.manifest.settings.workload == "seed" else (MEAN, P99)
+    statistics = SEED_SERIES if run.manifest.settings.workload == "seed" else (P99, MEAN)
     rows = [statistics, (CATCH_UP,)] if has_catch_up else [statistics]
+    panels = _panels(configurations) or [("", [])]
     with report_charts.style():
-        figure = _main_figure(run, summary, _key(run, configurations), title, is_tall=has_catch_up)
-        if not (panels := _panels(configurations)):
-            return figure
-        place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2}
+        figure = report_charts.new_figure(
+            TALL_PLOT_INCHES if has_catch_up else report_charts.PLOT_INCHES
+        )
         grid = figure.subplots(
             len(rows),
             len(panels),
             sharey="row",
             squeeze=False,
             height_ratios=HEIGHT_RATIOS[: len(rows)],
-            gridspec_kw=place | {"wspace": 0.08, "hspace": 0.25},
         )
         _set_scale(grid[0, 0], configurations)
-        grid[0, 0].set_ylabel("latency (ms)")
+        explain(grid[0, 0], "mean, with its value", color=BLUE, marker=MEAN.marker, lw=2.4)
         if has_catch_up:
             _set_catch_up_axis(grid[1, 0], catch_ups)
         for axes, (panel_title, _) in zip(grid[0], panels, strict=True):
-            axes.set_title(panel_title, size=12, loc="left", pad=26)
+            axes.set_title(panel_title)
+        values: list[tuple[Axes, list[Label]]] = []
         for row_axes, row_series in zip(grid, rows, strict=True):
+            ends = []
             for axes, (_, group) in zip(row_axes, panels, strict=True):
                 _set_ks(axes, run, is_narrow=len(panels) > 1)
-                _shade_zone(axes, run, has_label=axes is grid[0, 0])
+                _shade_zone(axes, run)
                 axes.label_outer()
-                ends = [
-                    _draw_series(axes, group, run.rows, series, decimals)
-                    for series in row_series
-                    if any(_measured(configuration, series) for configuration in group)
-                ]
-            report_charts.label_line_ends(row_axes[-1], ends, size=13)
+                lines = [_draw_series(axes, group, each, configurations) for each in row_series]
+                values.append((axes, lines[-1]))
+                ends = [_end_of(*pair) for pair in zip(row_series, lines, strict=True) if pair[1]]
+            if row_series is statistics:
+                label_line_ends(row_axes[-1], ends)
+        figure.align_ylabels()
+        drawn = [
+            shown
+            for configuration, each in product(configurations, chain(*rows))
+            if (shown := _measured(configuration, each))
+        ]
+        chart_marks.explain_marks(grid[0, 0], drawn, finding)
+        _add_notes(grid[0, 0], run, configurations)
+        title = f"{_subject(run, configurations)} latency by write quorum"
+        frame(figure, title=title, finding=finding, caption=derived.caption(run))
+        for axes, labels in values:
+            label_points(axes, labels)
     return figure
 
 
-def _key(run: Run, configurations: Sequence[Configuration]) -> str:
-    sentences = [_subtitle(run, configurations)]
-    if any(configuration.trials > 1 for configuration in configurations):
-        sentences.append("Small dots are single trials.")
+def _subject(run: Run, configurations: Sequence[Configuration]) -> str:
+    """Return what the latencies are of: "Write", "Request"."""
+    if run.manifest.custom:
+        return wording.request_noun(run.manifest).capitalize()
+    operation = configurations[0].operation if configurations else "write"
+    return operation.replace("_", "-").capitalize()
+
+
+def range_of(run: Run, configurations: Sequence[Configuration], statistic: str) -> str:
+    """Return a finding for a chart that is not about the headline: the first and the last k."""
+    measured = [pair for pair in wording.labeled(configurations) if statistic in pair[1].shown_ms]
+    if not measured:
+        return "No latency could be measured."
+    decimals = page_decimals(configurations)
+    ends = (
+        f"{each.shown_ms[statistic].text(decimals)} ms at {wording.as_seen(run.manifest, label)}"
+        for label, each in (measured[0], measured[-1])
+    )
+    name = "median" if statistic == "p50" else statistic
+    samples = samples_noun(run, configurations[:1])
+    return f"The {name} latency of {samples} is {series(dict.fromkeys(ends))}."
+
+
+def _add_notes(axes: Axes, run: Run, configurations: Sequence[Configuration]) -> None:
     if counts := sorted(each.headline_ok for each in configurations if "p99" in each.rough_ms):
         samples = span(map(exact, (counts[0], counts[-1])))
-        sentences.append(f"High percentiles of {samples} samples are rough.")
+        add_note(axes, f"p99 is rough: {samples} samples")
+    lacking = {each.k for each in configurations if not _measured(each, MEAN)}
+    _note_omitted(axes, lacking, "too few requests succeeded")
+    if any(_measured(each, P99) for each in configurations):
+        without_p99 = {each.k for each in configurations if not _measured(each, P99)} - lacking
+        if without_p99:
+            add_note(axes, f"k={format_quorums(without_p99)}: too few samples for p99.")
+    _note_run(axes, run)
+
+
+def _note_run(axes: Axes, run: Run) -> None:
+    """Say what every chart of the run lacks."""
+    manifest = run.manifest
     if absent := max((len(row.parity.absent) for row in run.rows), default=0):
-        followers = count(run.manifest.followers, wording.engine_of(run.manifest).follower_noun)
-        sentences.append(f"{absent} of {followers} stayed behind or could not be reached.")
-    if skipped := run.manifest.skipped_quorums:
-        sentences.append(f"The run skipped k={format_quorums(skipped)}.")
-    return " ".join(sentences)
+        followers = count(manifest.followers, wording.engine_of(manifest).follower_noun)
+        add_note(axes, f"{absent} of {followers} stayed behind or could not be reached.")
+    _note_omitted(axes, manifest.skipped_quorums, wording.why_skipped(manifest))
+    if unfinished := wording.unfinished(run):
+        add_note(axes, unfinished)
+        measured = {row.k for row in run.rows}
+        remaining = {*manifest.settings.quorums} - measured - {*manifest.skipped_quorums}
+        _note_omitted(axes, remaining, "no trial ran")
+
+
+def _note_omitted(axes: Axes, ks: Collection[int], reason: str) -> None:
+    if ks:
+        add_note(axes, f"k={format_quorums(ks)} omitted: {reason}.")
 
 
 def _set_catch_up_axis(axes: Axes, catch_ups: Sequence[Measured]) -> None:
-    top = max(shown.value for shown in catch_ups)
-    axes.set(ylim=(0, 1.45 * top), ylabel="catch-up (ms)")
+    top = max(max(shown.ci95 or [shown.value]) for shown in catch_ups)
+    axes.set(ylim=(0, 1.8 * top), ylabel="Time (ms)")
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))
-    title = "From the acknowledgment until all followers have the write"
-    axes.set_title(title, size=11, loc="left", color=GREEN)
+    title = "Mean catch-up time, from the acknowledgment until all followers have the write"
+    axes.set_title(title, size=10, color=GREEN)
 
 
 def _measured(configuration: Configuration, series: Series) -> Measured | None:
@@ -174,55 +216,37 @@ def _panels(configurations: Sequence[Configuration]) -> list[tuple[str, list[Con
 
 
 def _draw_series(
-    axes: Axes,
-    configurations: Sequence[Configuration],
-    rows: Sequence[TrialRow],
-    series: Series,
-    decimals: int,
-) -> LineEnd:
-    """Draw a statistic at each k, with its interval, its value, and a small dot for each trial."""
-    name, colour, marker, values = series
-    points = [(each, shown) for each in configurations if (shown := _measured(each, series))]
-    has_room = all(len(text_of(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
-    is_above = values == "above"
+    axes: Axes, panel: Sequence[Configuration], drawn: Series, everything: Sequence[Configuration]
+) -> list[Label]:
+    """Draw a statistic at each k of a panel with its interval, and return its points."""
+    points = [(each.k, shown) for each in panel if (shown := _measured(each, drawn))]
     top = axes.get_ylim()[1]
-    if values:
-        _draw_prediction(axes, configurations, series)
-    else:
-        heights = [min(shown.value, top) for _, shown in points]
-        axes.plot([each.k for each, _ in points], heights, color=colour, lw=0.8)
-    for configuration, shown in points:
-        height = min(shown.value, top)
-        shape = "^" if shown.value > top else marker
-        style = point_style(shown, colour) | ({"ms": 7} if values else {"ms": 4, "zorder": 2})
-        axes.plot(configuration.k, height, shape, clip_on=False, **style)
-        if not values:
-            continue
+    decimals = page_decimals(everything)
+    weight = "bold" if drawn is MEAN else "normal"
+    labels = [
+        Label(k, min(shown.value, top), shown.text(decimals), drawn.colour, weight)
+        for k, shown in points
+    ]
+    width, size = LINE_AND_MARKER_SIZES.get(drawn, (1, 4))
+    ks = [label.x for label in labels]
+    axes.plot(ks, [label.y for label in labels], color=drawn.colour, lw=width, clip_on=False)
+    if drawn.is_main:
+        _draw_prediction(axes, panel, drawn)
+    for label, (k, shown) in zip(labels, points, strict=True):
+        marker = drawn.marker
+        if shown.value > top:
+            marker = "^"
+            explain(axes, "above the scale", marker=marker, ls="", color=GREY)
+        style = chart_marks.point_style(shown, drawn.colour)
+        axes.plot(k, label.y, marker, ms=size, clip_on=False, **style)
         if shown.ci95:
-            axes.plot([configuration.k] * 2, shown.ci95, color=colour, lw=2, solid_capstyle="butt")
-        trials: list[Any] = [
-            row.catch_up_ms if series is CATCH_UP else getattr(row.response_ms, name)
-            for row in rows
-            if configuration.has(row)
-        ]
-        if len(trials) > 1:
-            places = configuration.k + np.linspace(0.12, 0.26, len(trials))
-            axes.plot(places, trials, ".", ms=5, color=colour, alpha=0.55, mew=0)
-        if has_room:
-            axes.annotate(
-                text_of(shown, decimals),
-                (configuration.k, height),
-                xytext=(0, 8 if is_above else -8),
-                textcoords="offset points",
-                ha="center",
-                va="bottom" if is_above else "top",
-                color=colour,
-                size=11,
-                annotation_clip=False,
-                # Hides lines behind the number.
-                bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
-            )
-    return axes.get_xlim()[1], height, LINE_LABELS.get(name, name), colour
+            axes.plot([k, k], shown.ci95, color=drawn.colour, lw=1, marker="_", ms=size + 4)
+            chart_marks.explain_error_bars(axes)
+    return labels
+
+
+def _end_of(drawn: Series, points: Sequence[Label]) -> Label:
+    return points[-1]._replace(text=drawn.label)
 
 
 def _characters_per_k(axes: Axes) -> int:
@@ -234,8 +258,6 @@ def _characters_per_k(axes: Axes) -> int:
 
 def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     """Choose limits that leave room for labels, and a log axis where p99 dwarfs every mean."""
-    from matplotlib.ticker import FixedLocator, MaxNLocator  # noqa: PLC0415 - see report/charts.py
-
     # The latency of an overloaded cluster has no limit, and would flatten all other points.
     bounded = [
         configuration
@@ -256,44 +278,37 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     ]
     top = max(tops, default=1.0)
     if means and top > LOG_RATIO * max(means):
-        axes.set_yscale("log")
-        axes.set_ylim(min(means) / 3, top * 2)
+        axes.set(yscale="log", ylim=(min(means) / 3, top * 2), ylabel="Latency (ms, log scale)")
     else:
-        # The strip below zero is for labels of values near zero.
-        axes.set_ylim(-0.14 * top, 1.12 * top)
-        axes.axhline(0, color=GREY, lw=0.8)
-        ticks = MaxNLocator(6, steps=[1, 2, 2.5, 5, 10]).tick_values(0, top)
-        axes.yaxis.set_major_locator(
-            FixedLocator([tick for tick in ticks if 0 <= tick <= 1.1 * top])
-        )
+        axes.set(ylim=(0, 1.14 * top), ylabel="Latency (ms)")
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))
 
 
-def _draw_prediction(axes: Axes, configurations: Sequence[Configuration], series: Series) -> None:
-    name, colour = series.name, series.colour
+def _draw_prediction(axes: Axes, configurations: Sequence[Configuration], drawn: Series) -> None:
     points = [
-        (each.k, each.theory_catch_up_ms if series is CATCH_UP else getattr(each.theory_ms, name))
+        (each.k, each.theory_catch_up_ms if drawn is CATCH_UP else each.theory_ms.mean)
         for each in configurations
     ]
-    predicted = [(k, value) for k, value in points if value is not None]
-    if any(value for _, value in predicted):
-        # A line through one point would not show.
-        marker = "_" if len(predicted) == 1 else ""
-        ks, values = zip(*predicted, strict=True)
-        style = (0, (4, 3))
-        axes.plot(ks, values, marker=marker, ls=style, lw=1.6, ms=24, color=colour, alpha=0.65)
+    predicted = [(float(k), value) for k, value in points if value is not None]
+    if not any(value for _, value in predicted):
+        return
+    if len(predicted) == 1:  # a line through one point would not show
+        ((k, value),) = predicted
+        predicted = [(k - 0.3, value), (k + 0.3, value)]
+    axes.plot(*zip(*predicted, strict=True), color=drawn.colour, **PREDICTED)
+    explain(axes, PREDICTED_LABEL, color=GREY, **PREDICTED)
 
 
 def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     """Label each k with its meaning, or with the zone that it waits for."""
     trials = {row.k: row for row in run.rows}
-    ks = sorted(trials)
+    ks = sorted(trials) or [0]
     followers = run.manifest.followers
     engine = wording.engine_of(run.manifest)
     margin = max(0.0, (3 - len(ks)) / 2)
     axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
-    label = f"{plural(engine.follower_noun)} waited for (k)"
+    label = f"Write quorum k ({plural(engine.follower_noun)} that must acknowledge)"
     if wording.hidden_quorum(run.manifest):
         axes.set(xlabel=label, xticklabels=["unknown"])
         return
@@ -302,12 +317,12 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
         names = {k: _client_settings(run, k) for k in ks}
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}
     if engine.axis == "size":
-        label = "write quorum k"
+        label = "Write quorum k"
         names = {k: wording.members(run.manifest, k) for k in ks}
     elif any(zones.values()) and len(ks) <= MANY_KS:
-        label += ", and the zone of the last"
+        label = f"Write quorum k, and the zone of the last {engine.follower_noun} to acknowledge"
         names = zones | {0: "(none)"}
-    axes.set_xlabel("k" if is_narrow else label, labelpad=8)
+    axes.set_xlabel("Write quorum k" if is_narrow else label, labelpad=6)
     if len(ks) <= MANY_KS:
         _name_ticks(axes, {k: names[k] for k in ks if names.get(k)})
 
@@ -331,7 +346,7 @@ def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
         len(lines) <= NAME_LINES and all(len(line) <= room for line in lines) for lines in wrapped
     )
     axes.xaxis.remove_overlapping_locs = False
-    axes.tick_params(axis="x", which="minor", length=0, pad=24, labelsize=11)
+    axes.tick_params(axis="x", which="minor", length=0, pad=21, labelsize=10, labelcolor=GREY)
     if fits:
         axes.set_xticks([*short], ["\n".join(lines) for lines in wrapped], minor=True)
     else:
@@ -349,7 +364,7 @@ def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
         axes.set_xticks([*short], labels, minor=True, **slant)
 
 
-def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
+def _shade_zone(axes: Axes, run: Run) -> None:
     """Shade the values of k at which a failure of the leader's zone can lose data."""
     engine = wording.engine_of(run.manifest)
     unsafe = [
@@ -360,10 +375,15 @@ def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
     if not unsafe:
         return
     first, last = axes.get_xlim()
-    axes.axvspan(first, min(max(unsafe) + 0.5, last), color=VERMILLION, alpha=0.1, lw=0, zorder=0)
-    if has_label:
-        text = f"Shaded: a failure of the {engine.leader_noun}'s zone can lose data"
-        axes.text(0, 1.025, text, transform=axes.transAxes, size=11, color=INK)
+    axes.axvspan(
+        first,
+        min(max(unsafe) + 0.5, last),
+        color=VERMILLION,
+        alpha=0.1,
+        lw=0,
+        zorder=0,
+        label=f"a failure of the {engine.leader_noun}'s zone can lose data",
+    )
 
 
 # --------------------------------------------------------------------------------------------------
@@ -377,34 +397,50 @@ def draw_requests(
 ) -> Figure:
     baseline, *others = same_except_k(configurations, main)
     names = [name for name in names_by_cost([main], main) if main.operations[name].shown_cost_ms]
+    omitted: list[Configuration] = []
     if len(names) * len(others) > MOST_BARS:
+        omitted = [other for other in others if other is not main]
         names, others = names[:MOST_BARS], [main]
     bars = [
         (row, index, name, other.k, cost)
         for (row, name), (index, other) in product(enumerate(names), enumerate(others))
         if name in other.operations and (cost := other.operations[name].shown_cost_ms)
     ]
-    has_intervals = any(cost.ci95 for *_, cost in bars)
+    noun = wording.request_noun(run.manifest)
+    finding = f"{plain(summary.title)}."
     with report_charts.style():
-        subtitle = "Black lines are 95% confidence intervals." if has_intervals else ""
-        figure = _main_figure(run, summary, subtitle)
-        axes = figure.subplots(gridspec_kw={"left": 0.3, "right": 0.95, "top": 0.84, "bottom": 0.2})
+        figure = report_charts.new_figure()
+        axes = figure.subplots()
         height = 0.8 / len(others)
         for row, index, name, k, cost in bars:
             y = row - 0.4 + (index + 0.5) * height
             colour = report_charts.quorum_colour(k, run.manifest.followers)
-            pale = report_charts.faded(colour, 0.65)  # a dark bar would hide its interval
+            if len(others) == 1:
+                colour = BLUE
+            pale = report_charts.faded(colour, 0.55)  # a dark bar would hide its interval
             axes.barh(y, cost.value, 0.8 * height, color=pale, ec=colour, fill=not cost.mark)
             ends = cost.ci95 or (cost.value, cost.value)
-            axes.plot(ends, [y, y], color=INK, lw=1.5, marker="|" if cost.ci95 else "")
+            if cost.ci95:
+                axes.plot(ends, [y, y], color=INK, lw=1.5, marker="|")
+                explain(axes, INTERVAL_LABEL, color=INK, lw=1.5)
             text = f"{text_of(cost, decimals_of(configurations, name), sign=True)} (k={k})"
-            axes.annotate(text, (max(*ends, 0), y), (5, -4), textcoords="offset points", size=11)
+            axes.annotate(text, (max(*ends, 0), y), (6, 0), textcoords="offset points", va="center")
         axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])
         axes.invert_yaxis()
         axes.grid(visible=False)
-        left, right = axes.get_xlim()
+        left = min([0.0, *(min(cost.ci95 or [cost.value]) for *_, cost in bars)])
+        right = axes.get_xlim()[1]
         axes.set_xlim(left, right + 0.35 * (right - left))
-        axes.set_xlabel(f"mean latency added to k={baseline.k} (ms)")
+        axes.set_xlabel(f"Mean latency added to k={baseline.k} (ms)")
+        chart_marks.explain_marks(axes, [cost for *_, cost in bars], finding, are_differences=True)
+        drawn_ks = {k for *_, k, _ in bars}
+        _note_omitted(axes, {other.k for other in omitted}, "see the report's table")
+        _note_omitted(axes, {other.k for other in others} - drawn_ks, "too few requests succeeded")
+        if len(names) < len(main.operations):
+            add_note(axes, f"{len(names)} of {count(len(main.operations), noun)} are shown.")
+        _note_run(axes, run)
+        title = f"Latency that the write quorum adds to each {noun}"
+        frame(figure, title=title, finding=finding, caption=derived.caption(run))
     return figure
 
 
@@ -419,40 +455,40 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     configurations = [
         configuration for configuration in summary.configurations if configuration.is_quotable
     ]
+    groups = _panels(configurations) or [("", [])]
     with report_charts.style():
-        figure = report_charts.new_figure(
-            "Latency distribution", _subtitle(run, configurations), derived.footnote(run)
-        )
-        groups = _panels(configurations) or [("", [])]
-        place = {"left": 0.1, "right": 0.895, "top": 0.84 if len(groups) == 1 else 0.81}
-        place |= {"bottom": 0.235, "wspace": 0.25}
-        grid = figure.subplots(1, len(groups), sharey=True, squeeze=False, gridspec_kw=place)
-        drawn: list[tuple[Axes, list[LineEnd]]] = []
-        for axes, (title, group) in zip(grid[0], groups, strict=True):
-            axes.set_title(title, size=12, loc="left")
+        figure = report_charts.new_figure()
+        (panels,) = figure.subplots(1, len(groups), sharey=True, squeeze=False)
+        drawn: list[tuple[Axes, list[Label]]] = []
+        for axes, (panel_title, group) in zip(panels, groups, strict=True):
+            axes.set_title(panel_title)
             drawn.append((axes, _draw_curves(axes, group, run, is_narrow=len(groups) > 1)))
             axes.label_outer()
-        grid[0, 0].set_ylim(
-            0, 1.05 * max((y for _, ends in drawn for _, y, _, _ in ends), default=1)
-        )
+        panels[0].set_ylim(0, 1.05 * max((end.y for _, ends in drawn for end in ends), default=1))
         for axes, ends in drawn:
-            report_charts.label_line_ends(
-                axes, ends, size=12 if len(ends) <= report_charts.MANY_KS else 9
-            )
+            label_line_ends(axes, ends, size=11 if len(ends) <= MANY_KS else 8)
+        invalid = {each.k for each in summary.configurations if not each.is_quotable}
+        _note_omitted(panels[0], invalid, "the latency is a bound or inconclusive")
+        _note_run(panels[0], run)
+        finding = range_of(run, configurations, "p50")
+        chart_marks.explain_marks(panels[0], [], finding)
+        title = f"{_subject(run, summary.configurations)} latency by percentile"
+        frame(figure, title=title, finding=finding, caption=derived.caption(run))
     return figure
 
 
 def _draw_curves(
     axes: Axes, configurations: Sequence[Configuration], run: Run, *, is_narrow: bool
-) -> list[LineEnd]:
+) -> list[Label]:
     rows = run.rows
     curves = [
         (configuration, *report_charts.curve_of(response_times(rows, configuration)))
         for configuration in configurations
     ]
+    too_few = {configuration.k for configuration, share, _ in curves if not len(share)}
+    _note_omitted(axes, too_few, "too few samples")
     curves = [curve for curve in curves if len(curve[1])]
-    axes.set_ylabel("latency (ms)")
-    axes.set_xlabel("percentile")
+    axes.set(xlabel="Percentile", ylabel="Latency (ms)")
     if not curves:
         axes.set_axis_off()
         axes.text(
@@ -461,7 +497,7 @@ def _draw_curves(
             f"A curve requires more than {report_charts.SAMPLES_BEYOND} valid samples.",
             transform=axes.transAxes,
             ha="center",
-            color=report_charts.GREY,
+            color=GREY,
         )
         return []
     furthest = max(share[-1] for _, share, _ in curves)
@@ -469,9 +505,10 @@ def _draw_curves(
     ends = []
     for configuration, share, latency in curves:
         colour = report_charts.quorum_colour(configuration.k, run.manifest.followers)
-        axes.plot(1 / (1 - share), latency, lw=2.2, color=colour)
+        axes.plot(1 / (1 - share), latency, lw=1.8, color=colour)
         _draw_predicted_spectrum(axes, configuration, rows, share[-1], colour)
-        ends.append((1 / (1 - share[-1]), latency[-1], f"k={configuration.k}", colour))
+        name = wording.as_seen(run.manifest, f"k={configuration.k}")
+        ends.append(Label(1 / (1 - share[-1]), latency[-1], name, colour))
     return ends
 
 
@@ -484,4 +521,5 @@ def _draw_predicted_spectrum(
         return
     beyond = np.geomspace(1, 1 - furthest, PREDICTION_POINTS)
     latency = wait.percentiles_ms([100 * (1 - share) for share in beyond])
-    axes.plot(1 / beyond, latency, ls=(0, (4, 3)), lw=1.3, color=colour, alpha=0.8)
+    axes.plot(1 / beyond, latency, color=colour, **PREDICTED)
+    explain(axes, PREDICTED_LABEL, color=GREY, **PREDICTED)

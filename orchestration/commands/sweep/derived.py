@@ -24,8 +24,18 @@ def footnote(run: Run) -> str:
     return wording.footnote(run, quick_load(run))
 
 
+def caption(run: Run) -> list[str]:
+    """Return the conditions of a sweep for its charts, whose key explains derived values."""
+    return wording.caption(run, _trials_at_zero(run))
+
+
 def quick_load(run: Run) -> str:
     """Describe the load and the trials of a quick sweep. Return "" for any other."""
+    how = _trials_at_zero(run)
+    return f"Load: {how}, from which other k are derived" if how else ""
+
+
+def _trials_at_zero(run: Run) -> str:
     if not run.manifest.settings.is_quick or not run.rows:
         return ""
     first = run.rows[0]
@@ -33,4 +43,4 @@ def quick_load(run: Run) -> str:
     trials = count(len(trials_run(run)), "trial")
     if first.duration_s:
         trials += f" of {exact(first.duration_s)} s"
-    return f"Load: {load}, {trials} at k=0, from which other k are derived"
+    return f"{load}, {trials} at k=0"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.sweep import derived, requests, results, stale_keys, tables
 from orchestration.commands.sweep.cautions import badge, causes_of_marks, cautions
-from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
+from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum, range_of
 from orchestration.commands.sweep.files import files
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.commands.sweep.parity import parity_line, parity_table
@@ -64,8 +64,8 @@ def document(run: Run, summary: Summary) -> Document:
         table = requests.overview(configurations, main, noun)
         if main and any(request.shown_cost_ms for request in main.operations.values()):
             # The headline is about one request, which this chart does not show.
-            title = chart.shows
-            blocks.append(replace(chart, draw=lambda: draw_quorums(run, summary, title)))
+            finding = range_of(run, configurations, "mean")
+            blocks.append(replace(chart, draw=lambda: draw_quorums(run, summary, finding)))
             chart = Chart(
                 name="added_latency",
                 shows=f"Added latency of each {noun}",

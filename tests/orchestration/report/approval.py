@@ -71,7 +71,7 @@ _NUMBER = re.compile(r"-?\d+(?:\.\d+)?(?:e-?\d+)?")
 def outputs(name: str) -> dict[str, str]:
     """Returns the text of everything that is approved of one run, by the name of its file."""
     # Only the SVG form of a chart is approved, and the PNG form takes as long again.
-    with TemporaryDirectory() as room, patch.object(charts, "_png", lambda *_: b""):
+    with TemporaryDirectory() as room, patch.object(charts, "to_png", lambda *_: b""):
         files = RUNS[name](Path(room) / name / "run")
         texts = {f"{name}.{file}": text.replace(room, "") for file, text in files.items()}
     return {file: text for file, text in texts.items() if APPROVED.fullmatch(file)}

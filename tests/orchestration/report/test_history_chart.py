@@ -8,6 +8,7 @@ from orchestration.report import charts as report_charts
 from orchestration.report import history_chart
 from orchestration.report.history_chart import Span
 from tests.orchestration.histories.small import did, registers
+from tests.orchestration.report.chart_rules import faults_of, key_of, text_named
 
 pytestmark = pytest.mark.extended
 
@@ -24,7 +25,7 @@ def drawn(operations, witness, *spans):
     with report_charts.style():
         figure.canvas.draw()  # ticks have their texts from then on
     texts = [*figure.texts, *axes.texts, *axes.get_xticklabels(), *axes.get_yticklabels()]
-    return axes, "\n".join(text.get_text() for text in texts)
+    return axes, "\n".join([*(text.get_text() for text in texts), *key_of(figure)])
 
 
 def test_each_event_is_one_step_from_the_next():
@@ -32,7 +33,7 @@ def test_each_event_is_one_step_from_the_next():
     axes, texts = drawn([OLD, OTHER, NEW, STALE], [OLD, NEW, STALE])
     bars = [(bar.get_x(), bar.get_width()) for bar in axes.patches]
     assert bars == [(0, 3), (1, 1), (4, 1), (6, 1)]
-    assert {"0.0", "4.0", "5.0", "900.0", "1,000.0"} <= {*texts.split("\n")}
+    assert {"0.0", "5.0", "900.0", "1,000.5"} <= {*texts.split("\n")}
 
 
 @pytest.mark.parametrize("origin_ns", [1_700_000_000 * 10**9, 2**64])
@@ -51,9 +52,9 @@ def test_contradicting_operations_stand_out():
     assert same_color(colours[0], report_charts.VERMILLION)
     assert same_color(colours[3], report_charts.BLUE)
     assert same_color(colours[1], report_charts.faded(report_charts.GREY, 0.8))
-    assert all(words in texts for words in ('wrote "a"', 'wrote "b"', 'read "a"', "Gray: other"))
+    assert all(words in texts for words in ('wrote "a"', 'wrote "b"', 'read "a"', "other keys"))
     assert '"c"' not in texts
-    assert "Dotted" not in texts
+    assert "outcome unknown" not in texts
 
 
 def test_failed_write_is_hollow():
@@ -69,12 +70,11 @@ def test_failed_write_is_hollow():
 
 def test_long_sentence_is_wrapped_into_lines_that_can_be_read():
     """It would else shrink to a hairline."""
-    figure = history_chart.draw([OLD], [], "Process 3 read what was replaced long ago. " * 9)
-    heading = figure.texts[0]
-    assert heading.get_text().count("\n") >= 1
-    assert heading.get_text().split().count("Process") == 9
-    assert heading.get_fontsize() == report_charts.LEAST_TITLE_SIZE
-    assert heading.get_window_extent().x1 <= figure.bbox.x1
+    figure = history_chart.draw(
+        [OLD], [], "Process 3 read what was replaced long ago. " * 9, ["History: h.jsonl"]
+    )
+    assert text_named(figure, "subtitle").split().count("Process") == 9
+    assert faults_of(figure) == []
 
 
 def test_fault_is_shaded_where_it_was():
@@ -123,7 +123,7 @@ def test_any_history_can_be_drawn(history):
     history.sort(key=lambda operation: operation.start_ns)
     axes, texts = drawn(history, [])
     assert len(axes.patches) == len(history)
-    assert ("Dotted" in texts) == any(
+    assert ("outcome unknown" in texts) == any(
         operation.outcome in history_chart.OPEN for operation in history
     )
-    assert ("Hollow" in texts) == any(operation.outcome == "failed" for operation in history)
+    assert ("hollow" in texts) == any(operation.outcome == "failed" for operation in history)

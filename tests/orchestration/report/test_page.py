@@ -1,12 +1,12 @@
 """What the pages of all runs share: chart texts, colors, settings, label and index link."""
 
 import re
-from itertools import combinations
 
 import pytest
 
 from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.report import charts, media, sections
+from orchestration.report.chart_frame import frame
 from orchestration.report.document import Chart, Document
 from orchestration.runner.index import write_index
 from orchestration.runs.records import read_run
@@ -14,36 +14,28 @@ from tests.orchestration.report import simulated
 from tests.orchestration.report.timelines import write_timeline
 
 
-def chart_with(title, subtitle="Dots are trials.", footnote="Measured on two cores."):
+def chart_with(title, finding):
     with charts.style():
-        figure = charts.new_figure(title, subtitle, footnote)
-        figure.add_axes((0.1, 0.2, 0.8, 0.63)).set_xlabel("write quorum k")
+        figure = charts.new_figure()
+        figure.subplots().set_xlabel("write quorum k")
+        frame(figure, title=title, finding=finding, caption=["Measured on two cores."])
     return figure
 
 
 def test_page_shows_chart_texts_as_html_and_each_only_once():
     blocks = [
-        Chart(name="first", shows="", draw=lambda: chart_with("k=2 adds 3 ms")),
-        Chart(name="second", shows="", draw=lambda: chart_with("Percentiles")),
+        Chart(name="first", shows="", draw=lambda: chart_with("Latency by k", "k=2 adds 3 ms.")),
+        Chart(name="second", shows="", draw=lambda: chart_with("Percentiles", "The tail is long.")),
     ]
     files = media.pages(
         Document(name="run", sentence="k=2 adds 3 ms.", chart=blocks[0], blocks=blocks[1:])
     )
     page = files["report.html"].decode()
     html = re.sub("<svg.*?</svg>", "", page, flags=re.DOTALL)
-    expected = {"k=2 adds 3 ms": 1, "Percentiles": 1, "Dots are": 2, "Measured on two": 0}
+    expected = {"k=2 adds 3 ms": 1, "Latency by k": 1, "Percentiles": 1, "tail is": 1, "on two": 0}
     assert {text: page.count(text) for text in expected} == expected
     assert {text: html.count(text) for text in expected} == expected
     assert b"k=2 adds 3 ms" in files["first.svg"]
-
-
-def test_long_texts_of_a_chart_overlap_neither_each_other_nor_the_plot():
-    figure = chart_with(*["The quick brown fox jumps over the lazy dog. " * n for n in (5, 6, 20)])
-    charts.to_png(figure)
-    renderer = figure.canvas.get_renderer()
-    with charts.style():
-        extents = [part.get_tightbbox(renderer) for part in (*figure.texts, *figure.axes)]
-    assert not any(first.overlaps(second) for first, second in combinations(extents, 2))
 
 
 def test_k_has_the_same_color_over_time_as_in_the_drawings(tmp_path):

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.report import charts, junit, media
+from orchestration.report.chart_frame import frame
 from orchestration.report.document import (
     Caution,
     Chart,
@@ -75,8 +76,9 @@ def document_with(name: str) -> Document:
 
 def drawing_with(name: str):
     with charts.style():
-        figure = charts.new_figure(f"Title {name}", f"Subtitle {name}", f"Footnote {name}")
+        figure = charts.new_figure()
         figure.add_subplot().set_xlabel(f"Axis {name}")
+        frame(figure, title=f"Title {name}", finding=f"Finding {name}", caption=[name])
     return figure
 
 
@@ -104,7 +106,7 @@ def test_chart_is_well_formed_and_keeps_a_name_on_the_page(name):
     files = media.pages(document)
     ET.fromstring(files["chart.svg"])  # noqa: S314 - our own file
     shown = Parsed(files["report.html"].decode()).text
-    for place in ("Title", "Subtitle", "Axis"):
+    for place in ("Title", "Axis"):
         assert f"{place} {literal(name)}" in shown
 
 

@@ -156,5 +156,7 @@ def test_a_chart_explains_confidence_intervals_only_if_it_has_any(reports, sweep
     folder = reports.root / sweep(reports, 20)
     run_command(["report", str(folder)])
     page = (folder / "report.html").read_text("utf-8")
-    assert "mean latency added to k=0" in page
-    assert ("Black lines are 95% confidence intervals." in page) == has_intervals
+    assert "Mean latency added to k=0" in page
+    assert (
+        "95% confidence interval" in (folder / "added_latency.svg").read_text("utf-8")
+    ) == has_intervals

@@ -130,7 +130,7 @@ def test_axis_reaches_the_typical_change_and_ends_before_an_outlier(compare_rows
     left, right = axes.get_xlim()
     assert left == -100
     assert 100 < right < 400
-    assert [line.get_marker() for line in axes.lines].count(">") == 1
+    assert [line.get_marker() for line in axes.lines if len(line.get_xdata())].count(">") == 1
 
 
 def test_each_run_has_one_color_in_all_charts(compare_rows):

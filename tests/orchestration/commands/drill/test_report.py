@@ -32,7 +32,7 @@ def document_of(run):
 
 
 def write_report(folder):
-    with patch.object(charts, "_png", lambda *_: b""):
+    with patch.object(charts, "to_png", lambda *_: b""):
         return report.RUN_TYPE.write(folder)
 
 
@@ -132,7 +132,7 @@ def test_server_names_are_short_unless_that_confuses_them(tmp_path, name, is_sho
 
 def test_chart_of_visibility_counts_writes_that_were_never_seen(tmp_path):
     run = Simulation([]).save(tmp_path, reads=READS | {"never_visible": 100})
-    (line,) = document_of(run).chart.draw().axes[0].lines
+    line, _note = document_of(run).chart.draw().axes[0].lines
     assert line.get_xydata().tolist() == [[0, 0], [1, 35], [12, 50]]
 
 

@@ -61,7 +61,7 @@ def test_limited_rate_is_marked_and_decides_no_comparison(folder, stores, marks,
     assert [warning.mark for warning in document.warnings] == explained_marks
     assert ("at least" in document.sentence) == bool(marks[1])
     assert ("%" in document.sentence) == (document.judgements[-1].tone == "good") == (not stores)
-    *labels, _ = document.chart.draw().axes[0].texts
+    labels = document.chart.draw().axes[0].texts
     assert ["≥" in label.get_text() for label in labels] == [*map(bool, marks)]
 
 
@@ -69,13 +69,13 @@ def test_limited_rate_is_marked_and_decides_no_comparison(folder, stores, marks,
 def test_chart_labels_each_maximum_and_ends_at_the_next_rate(name):
     results = SATURATE.summarise(SATURATE.read(EXAMPLE / name)).results
     (axes,) = document_of(EXAMPLE / name).chart.draw().axes
-    for result, label in zip(results, axes.texts[:-1], strict=True):
+    for result, label in zip(results, axes.texts, strict=True):
         mark = "?" if result.breach else ""
         assert label.get_text().endswith(f" {rate_in_words(result.rate)}/s{mark}")
         assert label.xy[0] == result.rate
-    crosses = [line.get_xdata()[0] for line in axes.lines if line.get_marker() == "x"]
+    crosses = [x for line in axes.lines if line.get_marker() == "x" for x in line.get_xdata()]
     assert crosses == [result.next_rate for result in results]
-    assert axes.get_xlabel().startswith("offered ")
+    assert axes.get_xlabel().startswith("Offered ")
     low, high = axes.get_xlim()
     assert high < 1.1 * max(crosses)
     assert sum(low <= tick <= high for tick in axes.get_xticks()) >= 4
@@ -83,7 +83,7 @@ def test_chart_labels_each_maximum_and_ends_at_the_next_rate(name):
 
 @pytest.mark.extended
 def test_run_is_drawn_the_same_again(folder):
-    """The report follows from the files alone; its chart has a line at the objective."""
+    """The report follows from the files alone; its chart shows the objective."""
     write_run(folder, goal(), rows(goal(), STORES))
     names = ("saturation.json", "report.html", "report.md", "throughput_vs_latency.svg")
     first, second = (
@@ -91,7 +91,7 @@ def test_run_is_drawn_the_same_again(folder):
         for _ in range(2)
     )
     assert first == second
-    assert b">SLO</text>" in first[-1]
+    assert b">above the SLO of 50 ms</text>" in first[-1]
     assert b"p99 &lt; 50ms" in first[-1]
 
 

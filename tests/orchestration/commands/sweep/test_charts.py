@@ -12,10 +12,11 @@ from msgspec import structs
 from orchestration.analysis.links import Link
 from orchestration.commands.sweep import charts as sweep_charts
 from orchestration.commands.sweep.results import summarise
+from orchestration.report import chart_labels, sections
 from orchestration.report import charts as report_charts
-from orchestration.report import sections
 from orchestration.runs.records import Run, TrialSecond
 from tests.orchestration.report import simulated
+from tests.orchestration.report.chart_rules import faults_of, key_of, text_named
 
 
 def texts(run, draw):
@@ -46,7 +47,7 @@ def test_chart_shades_each_k_that_can_lose_data_with_the_leaders_zone(
     (shade,) = sweep_charts.draw_quorums(run, summarise(run)).axes[0].patches
     assert last_unsafe_k < shade.get_x() + shade.get_width() < last_unsafe_k + 1
     shown = texts(run, sweep_charts.draw_quorums)
-    assert "Shaded: a failure of the leader's zone can lose data" in shown
+    assert "a failure of the leader's zone can lose data" in shown
 
 
 @pytest.mark.extended
@@ -81,7 +82,8 @@ def test_a_k_has_the_same_color_in_the_spectrum_and_over_time(make_run):
     seconds = [TrialSecond("block0", k, 1.0, 9, 1.0, 2.0) for k in (0, 2, 5)]
     over_time = sections.over_time(structs.replace(run, timeline=seconds))
     lines = sweep_charts.draw_spectrum(run, summarise(run)).axes[0].lines
-    assert list(dict.fromkeys(line.get_color() for line in lines)) == [*over_time.colours.values()]
+    colours = [line.get_color() for line in lines if line.get_linestyle() == "-"]
+    assert colours == [*over_time.colours.values()]
 
 
 def test_spectrum_curve_is_the_share_of_values_at_or_below():
@@ -126,23 +128,58 @@ def test_chart_is_drawn_from_hostile_data(make_run, draw, rows):
 
 
 def test_text_of_users_is_no_formula(make_run):
-    """A machine's or a run's name with dollars is drawn as it is, and is no error of a parser."""
-    run = make_run(simulated.sweep([1], trials=1), machine={"cpu": "A$B_{x$ CPU \\frac"})
-    assert any("A$B_{x$ CPU \\frac" in text for text in texts(run, sweep_charts.draw_quorums))
+    """A zone's name with dollars is drawn as it is, and is no error of a parser."""
+    run = in_zones(make_run, ["A$B_{x$"])
+    assert "A$B_{x$" in texts(run, sweep_charts.draw_quorums)
 
 
-def test_long_title_is_shrunk_into_the_figure(make_run):
-    """The longest finding still ends before the right edge."""
-    run = make_run(simulated.sweep(delay_ms=(0.0, 0.0)))
+def test_title_names_the_plot_and_the_caption_leaves_the_machine_to_the_page(make_run):
+    run = make_run(simulated.sweep())
     figure = sweep_charts.draw_quorums(run, summarise(run))
-    title = figure.texts[0].get_window_extent()
-    assert title.x1 <= figure.bbox.width
+    assert text_named(figure, "title") == "Write latency by write quorum"
+    assert text_named(figure, "subtitle").replace("\n", " ") == f"{summarise(run).title}."
+    assert text_named(figure, "caption").splitlines() == [
+        "Cluster: the built-in store with 5 followers and simulated link delays of 0 to 100 ms.",
+        "Acknowledged from memory. Load: 100 requests/s, 3 trials of 10 s per k.",
+    ]
+
+
+def test_the_mean_is_the_strongest_line_and_has_its_values(make_run):
+    run = make_run(simulated.sweep())
+    summary = summarise(run)
+    means = [each.shown_ms["mean"] for each in summary.configurations]
+    axes = sweep_charts.draw_quorums(run, summary).axes[0]
+    solid = [line for line in axes.lines if line.get_linestyle() == "-"]
+    strongest = max(solid, key=lambda line: line.get_linewidth())
+    assert [*strongest.get_ydata()] == [mean.value for mean in means]
+    assert {mean.text(1) for mean in means} <= {text.get_text() for text in axes.texts}
+
+
+def test_spectrum_names_each_k_that_it_omits(make_run):
+    rows = [
+        simulated.trial(0, stamp="generator-bound", reason="late"),
+        simulated.trial(1),
+        simulated.trial(2, writes=10),
+    ]
+    run = make_run(rows, status="interrupted", scenario={"quorums": [0, 1, 2, 3]})
+    key = key_of(sweep_charts.draw_spectrum(run, summarise(run)))
+    assert sorted(entry[:3] for entry in key if "omitted" in entry) == ["k=0", "k=2", "k=3"]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("draw", [sweep_charts.draw_quorums, sweep_charts.draw_spectrum])
+@pytest.mark.parametrize("followers", [1, 9, 20])
+@pytest.mark.parametrize("acks", [["memory"], ["memory", "fsync"]])
+def test_labels_of_many_k_do_not_overlap(make_run, draw, followers, acks):
+    rows = simulated.sweep(range(followers + 1), n=followers, trials=2, followers=followers)
+    run = make_run([row | {"ack": ack} for ack in acks for row in rows], followers=followers)
+    assert faults_of(draw(run, summarise(run))) == []
 
 
 @given(st.lists(st.floats(0, 1), max_size=30), st.floats(0.001, 0.2))
 def test_spread_labels_keep_apart_in_order(positions, gap):
     """Labels stay in range and order, and apart by the gap or by all the room there is."""
-    placed = report_charts.spread(positions, gap, 0.0, 1.0)
+    placed = chart_labels.spread(positions, gap, 0.0, 1.0)
     order = sorted(range(len(positions)), key=lambda i: positions[i])
     in_order = [placed[i] for i in order]
     wanted = min(gap, 1 / max(1, len(positions) - 1))
@@ -154,5 +191,7 @@ def test_marked_points_are_hollow_and_an_overload_does_not_set_the_scale(make_ru
     rows = [simulated.trial(1), simulated.trial(2, stamp="saturated", cost_ms=5_000)]
     run = make_run(rows)
     (axes,) = sweep_charts.draw_quorums(run, summarise(run)).axes
-    assert {line.get_xdata()[0] for line in axes.lines if line.get_mfc() == "white"} == {2}
+    hollow = [line for line in axes.lines if line.get_mfc() == "white"]
+    assert {k for line in hollow for k in line.get_xdata()} == {2}
+    assert {"above the scale", "hollow or ^: lower bound"} <= {*key_of(axes.figure)}
     assert axes.get_ylim()[1] < 100

@@ -10,6 +10,7 @@ from orchestration.commands.sweep.charts import draw_quorums
 from orchestration.commands.sweep.files import perf_summary
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
+from tests.orchestration.report.chart_rules import key_of
 from tests.orchestration.report.media import printed
 from tests.orchestration.report.simulated import trial
 
@@ -64,9 +65,9 @@ def test_seed_chart_has_four_statistics_and_the_catch_up_time_with_its_theory(ma
     run = make_run(rows, scenario={"workload": "seed"})
     latency, catch_up = draw_quorums(run, summarise(run)).axes
     assert {"mean", "median", "p95", "p99"} <= {text.get_text() for text in latency.texts}
-    theory, *points = catch_up.lines
+    measured, theory, *_ = catch_up.lines
     assert [*map(round, theory.get_ydata())] == [83, 67, 50, 33, 17, 0]
-    assert [point.get_ydata()[0] for point in points] == [90, 75, 60, 45, 30, 15]
+    assert [*measured.get_ydata()] == [90, 75, 60, 45, 30, 15]
 
 
 @pytest.mark.parametrize(
@@ -101,9 +102,10 @@ def test_chart_says_that_a_follower_and_a_k_are_missing(make_run):
     run = make_run(
         [trial(1, parity={"status": "error", "replicas": [replica]})], skipped_quorums=[5]
     )
-    texts = " ".join(text.get_text() for text in draw_quorums(run, summarise(run)).texts)
-    expected = "1 of 5 followers stayed behind or could not be reached. The run skipped k=5."
-    assert expected in texts.replace("\n", " ")
+    assert key_of(draw_quorums(run, summarise(run)))[-2:] == [
+        "1 of 5 followers stayed behind or could not be reached.",
+        "k=5 omitted: too few followers could acknowledge writes.",
+    ]
 
 
 @pytest.mark.parametrize(("after_ms", "is_late"), [(5, False), (40, True)])
