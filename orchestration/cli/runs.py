@@ -43,7 +43,7 @@ def report(run_dir: Path | None, *, is_json: bool) -> int:
 
 def _latest_run() -> Path:
     """Return the folder of the latest run, and say which it is."""
-    from orchestration.runs.latest import LATEST_NAME
+    from orchestration.runs.latest import LATEST_NAME, find_latest
     from orchestration.system.terminal import print_note
 
     latest = DEFAULT_OUT / LATEST_NAME
@@ -52,9 +52,8 @@ def _latest_run() -> Path:
             f"There is no latest run, because {latest} does not exist. Pass the folder of a run "
             "(`quorumeter runs` lists them), or start one with `quorumeter sweep`."
         )
-    # Where links are not allowed, it is a copy.
-    folder = DEFAULT_OUT / latest.readlink() if latest.is_symlink() else latest
-    print_note(f"The latest run is {folder}.")
+    folder, doubt = find_latest(DEFAULT_OUT)
+    print_note(f"The latest run is {folder}. {doubt}".rstrip())
     return folder
 
 

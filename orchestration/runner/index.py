@@ -20,7 +20,7 @@ from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, ESTIMATE, REHEARSAL, SATURATE, run_type_name, to_json
 from orchestration.runs.latest import LATEST_NAME
-from orchestration.system.files import replace_file
+from orchestration.system.files import replace_file, with_remedies
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
 
 INDEX = "index.html"
@@ -112,7 +112,8 @@ def write_index(root: Path, runs: list[ListedRun] | None = None) -> bool:
         page = render_template("index", name="all runs", mark=MARK, runs=runs or find_runs(root))
         replace_file(path, page.encode())
     except OSError as problem:
-        print_note(f"Cannot write the list of runs to {path}: {problem.strerror}.")
+        failure = f"Cannot write the list of runs to {path}: {problem.strerror}."
+        print_note(with_remedies(failure, problem))
         return False
     return True
 

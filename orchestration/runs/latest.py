@@ -1,26 +1,39 @@
 """Publishes a run in the root folder: as ``latest``, and as the files of the original workload.
 
 What quorumeter did not make there is never replaced.
+
+Where the system refuses links, ``latest`` is a copy. It is only ever renamed as a whole, because
+Windows would stop a deletion at the first file that another program has open.
 """
 
 import os
+import re
 import secrets
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
 
+import psutil
+
 from orchestration.input_files import RUN_DOCUMENT, read_bytes
-from orchestration.system.files import may_replace, replace_file
+from orchestration.load.contract.renaming import put_in_place
+from orchestration.system.files import may_replace, replace_file, with_remedies
 
 # Copied to the root, where the original workload wrote them; only sweeps have them.
 CHART_FILE = "quorum_vs_latency.png"
 PERF_SUMMARY_FILE = "perf_summary.json"
 COPIED = (CHART_FILE, PERF_SUMMARY_FILE)
 LATEST_NAME = "latest"
-# This file marks a copy of a run, which may be replaced.
+# This file marks a copy of a run, which may be replaced. It is empty, unless a later run could not
+# replace the copy. Then it has the path of that run, relative to the root.
 COPY_MARK = ".quorumeter-copy"
 # A run's folder is <scenario>/<timestamp> below the root.
 _RUN_PARTS = 2
+_TEMPORARY = re.compile(rf"\.{LATEST_NAME}\.(?P<pid>\d{{1,9}})\.[0-9a-f]{{8}}")
+# Version 0.8.0 and earlier can leave a part of their copy without its mark. That cannot be told
+# from a folder of the user, so only the user may remove it.
+_FOREIGN_REMEDY = "Delete or rename it, so that the next run can take its place."
 
 
 def publish(root: Path, run_dir: Path) -> list[str]:
@@ -53,10 +66,10 @@ def _refusal(target: Path, source: Path) -> str:
 
 
 def _failure(target: Path, source: Path, problem: OSError) -> str:
-    return (
-        f"{target} could not be replaced ({problem.strerror}). The result of this run is at "
-        f"{source}."
-    )
+    # The error of `copytree` is a list of errors, and has no text of its own.
+    cause = problem.strerror or "a file could not be copied"
+    failure = with_remedies(f"{target} could not be replaced ({cause}).", problem)
+    return f"{failure} The next run tries again. The result of this run is at {source}."
 
 
 def point_latest(root: Path, run_dir: Path) -> str:
@@ -67,12 +80,40 @@ def point_latest(root: Path, run_dir: Path) -> str:
     """
     latest = root / LATEST_NAME
     if not _is_own(latest):
-        return _refusal(latest, run_dir)
+        return (
+            f"{latest} was left unchanged because it is not marked as quorumeter's own. "
+            f"{_FOREIGN_REMEDY} The result of this run is at {run_dir}."
+        )
     try:
         _replace_latest(latest, run_dir)
     except OSError as problem:
+        _record_newer_run(latest, run_dir)
         return _failure(latest, run_dir, problem)
+    finally:
+        _remove_temporaries(root)
     return ""
+
+
+def find_latest(root: Path) -> tuple[Path, str]:
+    """Return the folder of the latest run, and why a newer one may exist, or "".
+
+    ``root/latest`` must exist.
+    """
+    latest = root / LATEST_NAME
+    folder = root / latest.readlink() if latest.is_symlink() else latest
+    if not _is_own(latest):
+        return folder, (
+            f"It may not be the newest run, because {latest} is not marked as quorumeter's own. "
+            f"{_FOREIGN_REMEDY}"
+        )
+    if not _is_copy(latest):
+        return folder, ""
+    newer = os.fsdecode(read_bytes(latest / COPY_MARK, RUN_DOCUMENT))
+    if not newer:
+        return latest, ""
+    if _is_run(root / newer):
+        return root / newer, ""
+    return latest, "It may not be the newest run, because a later one could not replace it."
 
 
 def _is_own(latest: Path) -> bool:
@@ -81,7 +122,11 @@ def _is_own(latest: Path) -> bool:
         target = latest.readlink()
         is_below = len(target.parts) == _RUN_PARTS and not target.is_absolute()
         return is_below and (not latest.exists() or _is_run(latest))
-    return not latest.exists() or (latest / COPY_MARK).is_file()
+    return not latest.exists() or _is_copy(latest)
+
+
+def _is_copy(latest: Path) -> bool:
+    return not latest.is_symlink() and (latest / COPY_MARK).is_file()
 
 
 def _is_run(folder: Path) -> bool:
@@ -93,25 +138,57 @@ def _is_run(folder: Path) -> bool:
 
 
 def _replace_latest(latest: Path, run_dir: Path) -> None:
-    # A random name, since a killed run may have left its temporary link behind.
-    temporary = latest.with_name(f".{LATEST_NAME}.{secrets.token_hex(4)}")
+    new = _temporary_beside(latest)
     try:
         # Links are not resolved: `_is_own` recognizes only a target below the root.
         target = os.path.relpath(run_dir, latest.parent)
-        temporary.symlink_to(target, target_is_directory=True)
+        new.symlink_to(target, target_is_directory=True)
     except (OSError, NotImplementedError):
-        shutil.copytree(run_dir, temporary)
-        (temporary / COPY_MARK).touch()
+        shutil.copytree(run_dir, new)
+        (new / COPY_MARK).touch()
+    if _is_copy(latest):
+        _replace_copy(latest, new)
+        return
+    # A link replaces a link in one step, except on Windows.
+    if sys.platform == "win32" or not new.is_symlink():
+        latest.unlink(missing_ok=True)
+    put_in_place(new, latest)
+
+
+def _replace_copy(latest: Path, new: Path) -> None:
+    old = _temporary_beside(latest)
+    put_in_place(latest, old)
     try:
-        # A link replaces a link in one step, except on Windows; anything else is removed first.
-        if latest.is_dir() and not latest.is_symlink():
-            shutil.rmtree(latest)
-        elif sys.platform == "win32" or not temporary.is_symlink():
-            latest.unlink(missing_ok=True)
-        temporary.replace(latest)
+        put_in_place(new, latest)
     except OSError:
-        if temporary.is_symlink():
-            temporary.unlink()
-        else:
-            shutil.rmtree(temporary, ignore_errors=True)
+        put_in_place(old, latest)
         raise
+
+
+def _record_newer_run(latest: Path, run_dir: Path) -> None:
+    """Let `find_latest` find a run that could not replace the copy."""
+    with suppress(OSError):  # the user is told of the first error
+        if _is_copy(latest):
+            newer = os.path.relpath(run_dir, latest.parent)
+            replace_file(latest / COPY_MARK, os.fsencode(newer))
+
+
+def _temporary_beside(latest: Path) -> Path:
+    # In a container each run has the same pid, and a killed one may have left its name behind.
+    return latest.with_name(f".{LATEST_NAME}.{os.getpid()}.{secrets.token_hex(4)}")
+
+
+def _remove_temporaries(root: Path) -> None:
+    """Remove this run's temporary links and copies, and those that ended runs had to leave."""
+    for path in root.glob(f".{LATEST_NAME}.*"):
+        match = _TEMPORARY.fullmatch(path.name)
+        if match is None:
+            continue
+        pid = int(match["pid"])
+        if pid != os.getpid() and psutil.pid_exists(pid):
+            continue
+        if path.is_symlink():
+            with suppress(OSError):
+                path.unlink()
+        else:
+            shutil.rmtree(path, ignore_errors=True)

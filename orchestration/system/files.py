@@ -3,8 +3,6 @@
 import os
 import re
 import secrets
-import sys
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -12,9 +10,7 @@ from pathlib import Path
 
 from orchestration.errors import UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_bytes
-
-OPEN_LIMIT_S = 2.0
-OPEN_POLL_S = 0.02
+from orchestration.load.contract.renaming import put_in_place
 
 
 def replace_file(path: Path, content: bytes, mode: int = 0o666) -> None:
@@ -44,21 +40,9 @@ def suggesting(remedy: str) -> Iterator[None]:
         raise
 
 
-def put_in_place(source: Path, path: Path) -> None:
-    """Rename a file, and replace any file that has this name.
-
-    Windows refuses while another program has either file open, as virus scanners briefly do.
-    """
-    deadline_s = time.monotonic() + (OPEN_LIMIT_S if sys.platform == "win32" else 0)
-    while True:
-        try:
-            source.replace(path)
-        except PermissionError:
-            if time.monotonic() >= deadline_s:
-                raise
-            time.sleep(OPEN_POLL_S)
-        else:
-            return
+def with_remedies(sentence: str, error: OSError) -> str:
+    """Return a sentence about an error, followed by the remedies in its notes."""
+    return " ".join([sentence, *getattr(error, "__notes__", [])])
 
 
 MADE_BY = "quorumeter"

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from orchestration.runs.records import read_run
+from tests.orchestration.open_files import Windows
 from tests.orchestration.report import simulated
 
 
@@ -29,3 +30,11 @@ def as_if_installed(monkeypatch):
     """For tests that plan a run, but start no cluster: nothing that it would need is missing."""
     monkeypatch.setattr("orchestration.runner.lifecycle.find_programs", lambda _: [])
     monkeypatch.setattr("orchestration.engines.kv.find_spec", lambda _: True)
+
+
+@pytest.fixture
+def windows(monkeypatch):
+    """Files behave as on Windows. `windows.open` holds one, as another program would."""
+    imitation = Windows(monkeypatch)
+    yield imitation
+    imitation.close()

@@ -17,6 +17,7 @@ import msgspec
 
 from orchestration.load.contract.behavior import Behavior, merged_behavior
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
+from orchestration.load.contract.renaming import put_in_place
 from orchestration.load.contract.silences import Silence, longest
 from orchestration.load.contract.tasks import Tasks, merged_tasks
 
@@ -213,7 +214,7 @@ def write_process(folder: Path, process: int, result: Mapping[str, Any]) -> Path
     path = process_path(folder, process)
     partial = path.with_suffix(".partial")
     partial.write_bytes(msgspec.json.encode({"schema": SCHEMA, "process": process, **result}))
-    partial.replace(path)
+    put_in_place(partial, path)
     return path
 
 

@@ -298,3 +298,11 @@ def test_merging_pools_the_rarest_request_names():
     merged = TrialResult.merged([process(items), process({"POST /cart": 2, OTHER_REQUESTS: 4})])
     assert len(merged.operations) == MAX_REQUEST_NAMES + 1
     assert (merged.operations["POST /cart"].ok, merged.operations[OTHER_REQUESTS].ok) == (2, 7)
+
+
+def test_result_is_stored_although_a_virus_scanner_has_it_open(tmp_path, windows):
+    partial = tmp_path / "process-0.partial"
+    partial.touch()
+    windows.open(partial, closes_after=3)
+    path = write_process(tmp_path, 0, trial_of({}).to_json())
+    assert read_process(path) == trial_of({})

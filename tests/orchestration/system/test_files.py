@@ -2,12 +2,9 @@
 
 import os
 from pathlib import Path
-from threading import Timer
-from types import SimpleNamespace
 
 import pytest
 
-from orchestration.system import files
 from orchestration.system.files import replace_file
 
 
@@ -38,21 +35,10 @@ def test_failed_write_leaves_the_old_file(tmp_path, monkeypatch):
     assert path.read_bytes() == b"old"
 
 
-def test_file_that_another_program_reads_is_replaced_once_it_is_closed(tmp_path, monkeypatch):
+def test_file_that_another_program_reads_is_replaced_once_it_is_closed(tmp_path, windows):
     """Windows refuses until then; a virus scanner opens each new file for a moment."""
     path = tmp_path / "summary.json"
     replace_file(path, b"old")
-    reader = path.open("rb")
-    if os.name != "nt":
-        replace = Path.replace
-
-        def replace_on_windows(self, target):
-            if not reader.closed:
-                raise PermissionError(5, "Access is denied")
-            return replace(self, target)
-
-        monkeypatch.setattr(Path, "replace", replace_on_windows)
-        monkeypatch.setattr(files, "sys", SimpleNamespace(platform="win32"))
-    Timer(0.1, reader.close).start()
+    windows.open(path, closes_after=3)
     replace_file(path, b"new")
     assert path.read_bytes() == b"new"
