@@ -108,6 +108,13 @@ def _stop_like_ctrl_c(_signal: int, _frame: FrameType | None) -> None:
 # process first. The exit code is then that of an interrupt.
 signal.signal(signal.SIGTERM, _stop_like_ctrl_c)
 
+# pipx up to 1.15.0 sets both variables to utf-8 for the programs that it runs. With them, Python
+# writes UTF-8 to a Windows console that expects another code page, which garbles every table. A
+# user would set this one to 1. https://github.com/pypa/pipx/issues/1423
+if os.environ.get("PYTHONLEGACYWINDOWSSTDIO") == "utf-8":
+    del os.environ["PYTHONLEGACYWINDOWSSTDIO"]
+    os.environ.pop("PYTHONIOENCODING", None)
+
 
 def check_python() -> None:
     """Refuses a Python for which packages are missing. uv downloads another one if necessary."""

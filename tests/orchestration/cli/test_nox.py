@@ -1,5 +1,6 @@
 """nox leaves other environments alone, and lists the sessions for users first."""
 
+import os
 import re
 import runpy
 import sys
@@ -55,3 +56,22 @@ def test_sessions_for_users_come_first_as_the_header_says(nox, noxfile):
     for_users = re.split(", | and ", named[1])
     assert for_users[:3] == ["sweep", "web", "tests"]
     assert names[: len(for_users)] == for_users
+
+
+@pytest.mark.usefixtures("nox")
+@pytest.mark.parametrize(
+    ("variables", "are_kept"),
+    [
+        ({"PYTHONIOENCODING": "utf-8", "PYTHONLEGACYWINDOWSSTDIO": "utf-8"}, False),  # pipx 1.15
+        ({"PYTHONIOENCODING": "utf-8", "PYTHONLEGACYWINDOWSSTDIO": "1"}, True),
+        ({"PYTHONIOENCODING": "utf-8"}, True),
+    ],
+)
+def test_sessions_inherit_the_encoding_of_the_user_but_not_that_of_pipx(variables, are_kept):
+    """With pipx's variables, a Windows console shows ± as two other characters."""
+    with mock.patch.dict(os.environ, variables), mock.patch("signal.signal"):
+        if "PYTHONLEGACYWINDOWSSTDIO" not in variables:
+            os.environ.pop("PYTHONLEGACYWINDOWSSTDIO", None)
+        runpy.run_path(str(ROOT / "noxfile.py"))
+        inherited = {name: os.environ[name] for name in variables if name in os.environ}
+    assert inherited == (variables if are_kept else {})
