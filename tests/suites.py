@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 
 from tests import forked_commands
+from tests.startup import loopback_only
 
 TESTS = Path(__file__).parent
 # The tests of whole processes, and those of the benchmarks and campaigns themselves.
@@ -144,6 +145,12 @@ def pytest_addoption(parser, pluginmanager):
         help="run only the tests of these parts of CI; 'fixed' needs no server but PostgreSQL",
     )
     parser.addoption("--fail-on-skip", action="store_true", help="fail if any test is skipped")
+
+
+def pytest_configure(config):
+    if "default" in config.getoption("suite"):
+        os.environ[loopback_only.VARIABLE] = "1"
+        loopback_only.install()
 
 
 def pytest_ignore_collect(collection_path, config):

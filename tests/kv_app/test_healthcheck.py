@@ -6,53 +6,57 @@ import re
 import subprocess
 import sys
 import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
+from socketserver import TCPServer
 
 import pytest
 
 DOCKERFILE = Path(__file__).parents[2] / "Dockerfile"
-STATUS = {"127.0.0.1": 200, "127.0.0.2": 503}
 # Of some users every container gets these, and nothing listens there.
 PROXIES = dict.fromkeys(("http_proxy", "HTTP_PROXY", "ALL_PROXY"), "http://127.0.0.1:9")
 needs_second_address = pytest.mark.skipif(
     sys.platform == "darwin", reason="macOS has only one loopback address"
 )
+needs_posix = pytest.mark.skipif(
+    sys.platform == "win32", reason="Windows does not take 0.0.0.0 for the loopback address"
+)
 
 
 class Health(BaseHTTPRequestHandler):
-    """Answers ``/health``, with a status that depends on the address that was asked."""
+    """Answers ``/health``, with the status of its server."""
 
     def do_GET(self):
-        address = self.connection.getsockname()[0]
-        self.send_response(STATUS[address] if self.path == "/health" else 404)
+        self.send_response(self.server.status if self.path == "/health" else 404)
         self.end_headers()
 
     def log_message(self, *_):
         """Says nothing."""
 
 
-@pytest.fixture(scope="module")
-def port():
-    """The port of the server, which listens on every address, as a node in a container does."""
-    with HTTPServer(("0.0.0.0", 0), Health) as server:  # noqa: S104
-        thread = threading.Thread(target=server.serve_forever)
+@pytest.fixture
+def port(address, status):
+    """The port of a server that listens only at this address."""
+    with TCPServer((address, 0), Health) as server:
+        server.status = status
+        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
-        yield server.server_port
+        yield server.server_address[1]
         server.shutdown()
         thread.join()
 
 
 @pytest.mark.parametrize(
-    ("host", "is_healthy"),
+    ("host", "address", "status"),
     [
-        ("0.0.0.0", True),  # noqa: S104
-        ("", True),
-        ("127.0.0.1", True),
-        pytest.param("127.0.0.2", False, marks=needs_second_address),
+        pytest.param("0.0.0.0", "127.0.0.1", 200, marks=needs_posix),  # noqa: S104 - not bound
+        ("", "127.0.0.1", 200),
+        ("127.0.0.1", "127.0.0.1", 200),
+        ("127.0.0.1", "127.0.0.1", 503),
+        pytest.param("127.0.0.2", "127.0.0.2", 200, marks=needs_second_address),
     ],
 )
-def test_healthcheck_asks_the_node_itself_where_it_listens(host, port, *, is_healthy):
+def test_healthcheck_asks_the_node_itself_where_it_listens(host, port, status):
     """Not a proxy that the container was given, and not another address than the node's."""
     match = re.search(r"HEALTHCHECK.*?CMD (\[.*?\])\n", DOCKERFILE.read_text("utf-8"), re.DOTALL)
     assert match is not None
@@ -66,4 +70,4 @@ def test_healthcheck_asks_the_node_itself_where_it_listens(host, port, *, is_hea
         check=False,
         timeout=60,
     )
-    assert (process.returncode == 0) == is_healthy, process.stderr
+    assert (process.returncode == 0) == (status == 200), process.stderr

@@ -1,7 +1,8 @@
-"""Python runs this in each process that a test starts. It saves CPU time, and separates ports."""
+"""Python runs this in each process that a test starts. It saves CPU time, and controls ports."""
 
 import sys
 
+import loopback_only
 import ports_in_turn
 
 
@@ -29,3 +30,4 @@ class GeventWatcher:
 
 sys.meta_path.insert(0, GeventWatcher)
 ports_in_turn.install()
+loopback_only.install()
