@@ -1,6 +1,7 @@
 """A user's own workload: reads and checks its files, and prepares the clusters for it."""
 
 import hashlib
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -21,6 +22,7 @@ from orchestration.config.request import LOCUST_USERS, SweepRequest
 from orchestration.config.scenario import Scenario
 from orchestration.engines.background import lookup
 from orchestration.engines.interface import registry
+from orchestration.engines.interface.address import split_single_host
 from orchestration.engines.interface.capabilities import DropsTestTable, RunsScripts
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
@@ -268,6 +270,7 @@ def _workload_of(
             loads_leader = True
             classes = tuple(msgspec.structs.replace(user, host=leader_url) for user in classes)
         _announce(path, classes, leader_url, has_counts=has_counts, is_scheduled=is_scheduled)
+        _warn_of_localhost(path, classes)
     elif options.host is not None:
         raise UsageError(
             f"--host cannot be used with {path}, whose users connect directly to the cluster. "
@@ -308,6 +311,22 @@ def _announce(
         facts = (users if has_counts else "", host or "no host", pace)
         lines.append(f"  {user_class.name}: {', '.join(filter(None, facts))}")
     print_note("\n".join(lines))
+
+
+def _warn_of_localhost(path: Path, classes: Iterable[UserClass]) -> None:
+    """Windows tries ::1 first, and takes 2 s to refuse it. Our own clients pay that only once."""
+    is_slow = sys.platform == "win32"
+    if is_slow and any(_is_localhost(user_class.host or "") for user_class in classes):
+        print_problem(
+            f"The users of {path} connect to localhost. On Windows, that adds about 2 s to each "
+            "new connection if the server listens only on IPv4, and the results include that "
+            f"time. Use {HOST} instead."
+        )
+
+
+def _is_localhost(host: str) -> bool:
+    parts = split_single_host(host if "://" in host else f"//{host}")
+    return parts is not None and parts.hostname == "localhost"
 
 
 def _digest(paths: Iterable[str], kind: FileKind) -> str:

@@ -5,11 +5,13 @@ import json
 import os
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
 
 from orchestration.cli.sweep import sweep as sweep_cli
+from orchestration.commands.drill import application as drill_application
 from orchestration.commands.sweep import command as sweep_command
 from orchestration.commands.sweep.command import open_run
 from orchestration.commands.sweep.schedule import in_plan_order
@@ -124,6 +126,48 @@ def test_plain_users_take_a_rate_and_are_told_so(resolve, capsys, options, users
     printed = capsys.readouterr().err
     assert "the rate counts tasks" in printed
     assert "ignored" not in printed
+
+
+def count_warnings_of_localhost(capsys):
+    return capsys.readouterr().err.count("Use 127.0.0.1 instead")
+
+
+@pytest.mark.parametrize(
+    ("platform", "hosts", "warnings"),
+    [
+        ("win32", ["http://localhost:1"], 1),
+        ("win32", [APPLICATION, "https://LocalHost/shop", "http://localhost:2"], 1),
+        ("win32", ["localhost:1"], 1),
+        ("win32", [f"{APPLICATION}/localhost", "http://localhost.example", "http://[", ""], 0),
+        ("linux", ["http://localhost:1"], 0),
+        ("darwin", ["http://localhost:1"], 0),
+    ],
+)
+def test_localhost_in_any_class_gets_one_warning_on_windows(
+    resolve, monkeypatch, capsys, platform, hosts, warnings
+):
+    classes = tuple(UserClass("Shopper", 1, host) for host in hosts)
+    locustfile = Locustfile("locust", classes=classes)
+    monkeypatch.setattr(custom, "inspect_locustfile", lambda *_, **__: locustfile)
+    monkeypatch.setattr(custom, "sys", SimpleNamespace(platform=platform))
+    resolve("locust.py")
+    assert count_warnings_of_localhost(capsys) == warnings
+
+
+def test_each_reader_of_a_locustfile_warns_of_localhost(resolve, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(custom, "sys", SimpleNamespace(platform="win32"))
+    path, host = Path("locust.py"), "http://localhost:1"
+    request = SweepRequest.from_options({"locustfile": path, "host": host})
+
+    run = new_run(tmp_path / "out", resolve("locust.py", host=host))  # sweep and saturate
+    assert count_warnings_of_localhost(capsys) == 1
+    run.record(status="interrupted")
+    open_run(run.folder.path)  # sweep --resume
+    assert count_warnings_of_localhost(capsys) == 1
+    web_workload.read_workload(request.custom, request.cluster)
+    assert count_warnings_of_localhost(capsys) == 1
+    drill_application.read_workload(path, request.custom, request.cluster, 1)  # also a rehearsal
+    assert count_warnings_of_localhost(capsys) == 1
 
 
 def test_own_workloads_have_random_arrivals_only_in_an_open_loop(resolve):
