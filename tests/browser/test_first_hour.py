@@ -235,7 +235,7 @@ def test_redoc_shows_the_api(start_cluster, open_offline):
     expect(page.get_by_text("Writes a value, and responds once")).to_be_visible()
 
 
-# --- the README's section on the store --------------------------------------------------------
+# --- the manual's first steps on the store ----------------------------------------------------
 
 
 @pytest.fixture
@@ -246,24 +246,19 @@ def tool(tmp_path):
     tool.assert_nothing_left()
 
 
-def test_commands_of_the_readme_change_k_and_store_a_key(tool, require_program):
+def test_commands_of_the_guide_change_k_and_store_a_key(tool, require_program):
     require_program("curl")
-    text = (ROOT / "README.md").read_text("utf-8")
-    _, *commands = re.findall(r"^\$ (.*)", text, re.MULTILINE)
+    text = (ROOT / "docs" / "guides" / "clusters.md").read_text("utf-8")
+    commands = re.findall(r"^\$ (curl .*)", text, re.MULTILINE)
     leader_url = start_background(tool, followers=5)
     outputs = []
     for command in commands:
-        program, *arguments = shlex.split(
-            command.replace("http://127.0.0.1:8000", leader_url), comments=True
-        )
-        if program == "quorumeter":
-            done = tool.run(*arguments)
-        else:
-            words = [program, "--noproxy", "*", "--fail", *arguments]
-            done = subprocess.run(words, capture_output=True, text=True, check=False)
+        words = shlex.split(command.replace("http://127.0.0.1:8100", leader_url), comments=True)
+        words += ["--noproxy", "*", "--fail"]
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
         assert done.returncode == 0, (command, done.stderr)
         outputs.append(done.stdout)
-    quorum, written, read, replicas = map(json.loads, outputs[:4])
+    quorum, written, read, replicas = map(json.loads, outputs)
     assert outputs[0] in text
     assert written["follower_acks"] >= quorum["write_quorum"] == 3
     assert read["value"] == replicas["leader"]["greeting"] == "hello"

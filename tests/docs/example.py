@@ -6,7 +6,6 @@ That takes 45 minutes on an idle machine, and requires etcd, HAProxy, PgBouncer 
 
 import argparse
 import io
-import json
 import os
 import re
 import shutil
@@ -21,15 +20,16 @@ from unittest.mock import patch
 import msgspec
 
 from orchestration.cli.main import run as run_command
-from orchestration.commands.advise import report
 from orchestration.commands.advise.summary import Advice
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.system.terminal import make_console
+from orchestration.text import share
 from tests.docs.pages import ROOT
 
 EXAMPLE = ROOT / "reports" / "example"
 DEFAULT_SWEEP = EXAMPLE / "default"
+LAB = EXAMPLE / "lab"
 README = ROOT / "README.md"
 GUIDES = ROOT / "docs" / "guides"
 # A region with three zones, and a distant follower. The leader is in zone a.
@@ -60,6 +60,8 @@ def measure(scratch, further):
         keep(scratch / "reports" / "latest", EXAMPLE / folder)
     quorumeter("sweep", *further, here=scratch)
     keep(scratch / "reports" / "latest", DEFAULT_SWEEP)
+    quorumeter("sweep", "--workload=lab", *further, here=scratch)
+    keep(scratch / "reports" / "latest", LAB)
 
 
 def measure_scenes(scratch):
@@ -98,6 +100,7 @@ def draw():
     for folder in (
         *folders,
         "reports/example/default",
+        "reports/example/lab",
         "reports/example/saturate",
         "reports/example/shop",
         "reports/example/shop-saturate",
@@ -115,30 +118,15 @@ def draw():
 
 
 def figures():
-    """What the README shows of the example: the recommendation, and each k that was tested."""
-    advice = json.loads((EXAMPLE / "advice" / "advice.json").read_text("utf-8"))
-    options = [option for option in advice["options"] if option["goods"]]
-    heads = [
-        "k",
-        "Added median latency",
-        "Failovers that lost data",
-        "Failovers that could have lost data",
-    ]
-    rows = [heads, ["--:"] * len(heads), *map(row_of, options)]
-    table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
-    page = report.document(msgspec.convert(advice, Advice), "")
-    return f"> **{page.sentence}**\n\n{table}"
-
-
-def row_of(option):
-    outcome = option["goods"]
-    median_ms = option["price"]["response_ms"]["p50"]
-    return [
-        str(option["k"]),
-        f"+{option['added_ms']:.1f} ms" if option["k"] else f"baseline: {median_ms:.1f} ms",
-        f"{outcome['losing']} of {outcome['faults']}",
-        f"{outcome['forced']} of {outcome['faults']}",
-    ]
+    """What the README says of the example's memo: the recommendation, and its caveat."""
+    advice = msgspec.json.decode((EXAMPLE / "advice" / "advice.json").read_bytes(), type=Advice)
+    (option,) = advice.recommended_options
+    return (
+        "[This memo](reports/example/advice/report.md) is for the built-in store, with one follower "
+        f"in the leader's zone, and recommends k={option.k}.\nIts {option.outcome.faults} failovers "
+        "without data loss are few: with 95% confidence, they bound the risk per failover only to "
+        f"{share(option.loss_bound.most)}."
+    )
 
 
 def with_figures(page):
@@ -188,7 +176,8 @@ def with_prediction(page):
 
 
 PARTS = {
-    README: lambda page: with_run(DEFAULT_SWEEP, with_figures(page), columns=80),
+    README: with_figures,
+    ROOT / "docs" / "lab.md": partial(with_run, LAB, columns=80),
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
     GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),

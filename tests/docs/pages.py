@@ -13,6 +13,7 @@ PAGES = sorted([ROOT / "README.md", *ROOT.glob("docs/**/*.md")])
 _FENCE = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
 _INLINE_CODE = re.compile(r"`([^`\n]+)`")
 _LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
+_IMAGE = re.compile(r'<img src="([^"]+)"')
 _HEADING = re.compile(r"^#+ +(.+?) *$", re.MULTILINE)
 _PROMPT = "$ "
 # What ends a command in a shell.
@@ -39,6 +40,7 @@ def prose_of(page: Path) -> str:
 def links_of(page: Path) -> list[str]:
     """The targets of a page's links to files of the project."""
     targets = _LINK.findall(_INLINE_CODE.sub("", prose_of(page)))
+    targets += _IMAGE.findall(prose_of(page))
     return [target for target in targets if "://" not in target]
 
 

@@ -24,9 +24,9 @@ from orchestration.system import user_command
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill import advice
 from tests.cluster.tool import Tool
-from tests.docs.pages import ROOT, commands_of, invocations_of, name_of, table_after
+from tests.docs.pages import ROOT, commands_of, invocations_of, table_after
 
-PAGE, README = ROOT / "docs" / "guides" / "drills.md", ROOT / "README.md"
+PAGE = ROOT / "docs" / "guides" / "drills.md"
 REFERENCE = ROOT / "docs" / "reference" / "drills.md"
 LIMITS = dict(table_after(REFERENCE, "Limits"))
 ADVICE = {name: text for name, text in vars(advice).items() if name.isupper()}
@@ -65,10 +65,9 @@ def test_page_has_no_untested_privilege_or_command():
     assert {*privileges, *typed} <= set(ADVICE.values())
 
 
-@pytest.mark.parametrize("page", [PAGE, README], ids=name_of)
-def test_every_drill_is_accepted_and_has_a_tested_trigger(page, tmp_path, monkeypatch):
+def test_every_drill_is_accepted_and_has_a_tested_trigger(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    calls = [call.arguments for call in invocations_of(page, "quorumeter")]
+    calls = [call.arguments for call in invocations_of(PAGE, "quorumeter")]
     drills = [arguments[1:] for arguments in calls if arguments[:1] == ["drill"] and arguments[1:]]
     assert drills
     for arguments in drills:
