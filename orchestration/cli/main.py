@@ -23,7 +23,10 @@ you choose a write quorum k: the number of followers that must acknowledge a
 write. It measures latency, throughput and data loss in failovers, also on
 PostgreSQL, MySQL, MariaDB, MongoDB, Redis, Valkey, etcd and NATS.
 
-Start with the built-in store, which needs no database:
+Start with the lab, which needs no database:
+  quorumeter sweep --workload lab    Plot the latency of 100 writes at each k.
+
+Choose a k for the built-in store:
   quorumeter sweep     Measure write latency at each k.
   quorumeter chaos     Measure data loss and downtime during failovers.
   quorumeter advise    Recommend a k based on those two runs.
@@ -76,7 +79,9 @@ SECTIONS = {
         cluster.up,
         cluster.down,
     ),
-    examples={"quorumeter sweep -h": "Show an example and the usual options of a command."},
+    examples={
+        "quorumeter sweep --workload lab": "Run the lab: plot the latency of 100 writes at each k."
+    },
     invoke_without_command=True,
     epilog="Run `quorumeter COMMAND -h` for the usual options of a command, or `quorumeter COMMAND "
     "--help` for all of them.",
@@ -91,6 +96,8 @@ def cli(ctx: click.Context, *, is_debug: bool) -> None:
     latency, throughput and data loss at each k on its built-in key-value store, and on PostgreSQL,
     MySQL, MariaDB, MongoDB, Redis, Valkey, etcd and NATS. To choose a k, run sweep, chaos and then
     advise.
+
+    For a first experiment, run the lab: `quorumeter sweep --workload lab`.
     """
     ctx.ensure_object(dict)["is_debug"] = is_debug
     if ctx.invoked_subcommand is None:

@@ -80,14 +80,14 @@ LOAD_GENERATOR = (
 
 @command(
     examples={
+        "quorumeter sweep --workload lab": (
+            "Run the lab: 100 writes at each k, a latency chart and a replica check."
+        ),
         "quorumeter sweep -f locustfile.py -u 10 -t 10s --k 0,3": (
             "Run your locustfile on the built-in store, at k=0 and k=3."
         ),
         "quorumeter sweep --engine postgres --ack fsync --delay 1:2,30:40": (
             "Measure a local PostgreSQL cluster with a near and a distant standby."
-        ),
-        'quorumeter sweep --k 0,3 --threshold "p99 < 150ms at k=3"': (
-            "Measure the built-in store, and fail a CI job if k=3 is too slow."
         ),
     },
     usual=(
@@ -138,9 +138,9 @@ LOAD_GENERATOR = (
                 "--workload",
                 type=Choice(WORKLOADS),
                 metavar="NAME",
-                help="writes, mixed (reads and writes), ycsb-a to ycsb-f, or seed. The seed "
+                help="writes, mixed (reads and writes), ycsb-a to ycsb-f, or lab. The lab "
                 "workload sends 100 writes to 10 keys from 10 clients, and has its own defaults "
-                "for k, trials and link delays. Default: writes.",
+                "for k, trials and link delays. Its other name is seed. Default: writes.",
             ),
             *options.LOAD_SETTINGS,
         ),
@@ -387,7 +387,7 @@ def saturate(
     in_file, objective = _for_search(shared, objective)
     if in_file.workload == "seed" and shared.workload is None:
         raise UsageError(
-            "saturate cannot use the scenario's seed workload, which has a fixed number of "
+            "saturate cannot use the scenario's lab workload, which has a fixed number of "
             "clients. Choose another one with --workload."
         )
     request = saturate_command.SaturateRequest(

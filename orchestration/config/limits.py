@@ -106,6 +106,7 @@ SYNONYMS: Final[Mapping[str, str]] = {
     "on": "fsync",
     "remote_apply": "apply",
     "mend-disk": "restore-disk",
+    "lab": "seed",
 }
 """Other spellings of a choice, each with the word that is stored in run files."""
 
@@ -113,6 +114,11 @@ SYNONYMS: Final[Mapping[str, str]] = {
 def canonical(text: str) -> str:
     """Return the standard spelling of a choice: postgres for PostgreSQL."""
     return SYNONYMS.get(text.lower(), text.lower())
+
+
+def shown_spelling(word: str) -> str:
+    """Return the spelling of a stored choice for messages. There, "seed" would suggest --seed."""
+    return "lab" if word == "seed" else word
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +133,7 @@ class Choice:
 
     def check(self, word: str, name: str) -> str:
         if word not in self.words:
-            raise bad_value(name, word, series(self.words, "or"))
+            raise bad_value(name, word, series([*map(shown_spelling, self.words)], "or"))
         return word
 
 

@@ -120,7 +120,7 @@ class SweepRequest:
             )
         if self.rate_per_s is not None and self.workload == "seed":
             raise UsageError(
-                "--rate cannot be used with --workload seed, which runs a fixed number of clients "
+                "--rate cannot be used with --workload lab, which runs a fixed number of clients "
                 "(closed loop). Pass --users instead."
             )
         if self.rate_per_s is not None and self.users is not None and not self.custom.locustfile:
@@ -236,10 +236,11 @@ class SweepRequest:
 def _ignored(workload: Workload, *, is_closed: bool) -> dict[str, str]:
     """Return the load settings that have no effect on a workload, each with the reason."""
     reasons = {}
+    name = limits.shown_spelling(workload)
     if workload not in {"mixed", "custom"}:
-        reasons["read_share"] = f"it applies only to the mixed workload, not to {workload}"
+        reasons["read_share"] = f"it applies only to the mixed workload, not to {name}"
     if workload in READS_NOTHING:
-        reasons["read_from"] = f"the {workload} workload has no reads"
+        reasons["read_from"] = f"the {name} workload has no reads"
     if is_closed or workload == "seed":
         reasons["arrivals"] = "clients in a closed loop wait for responses, not for a schedule"
     return reasons
@@ -280,7 +281,7 @@ def with_environment(request: SweepRequest, environment: Mapping[str, str]) -> S
 
 
 def ignored_variables(request: SweepRequest, environment: Mapping[str, str]) -> list[str]:
-    """Return a warning about the nodes' link delays, since the seed workload reads many others."""
+    """Return a warning about the nodes' link delays, since the lab workload reads many others."""
     bounds = {name: environment.get(name, "").strip() for name in ("MIN_DELAY_MS", "MAX_DELAY_MS")}
     names = [name for name, text in bounds.items() if text]
     if request.workload != "seed" or not names or request.cluster.links is not None:

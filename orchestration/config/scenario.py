@@ -163,7 +163,7 @@ class Scenario(LoadSettings):
             elif threshold.operation and threshold.operation not in self.shares:
                 raise UsageError(
                     f"The threshold {threshold.text!r} refers to an operation that the "
-                    f"{self.workload} workload does not have. Use "
+                    f"{limits.shown_spelling(self.workload)} workload does not have. Use "
                     f"{series(sorted(self.shares), 'or')}, or choose another workload."
                 )
 

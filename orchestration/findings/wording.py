@@ -6,7 +6,7 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from orchestration.config.limits import format_quorums
+from orchestration.config.limits import format_quorums, shown_spelling
 from orchestration.engines.interface.unknown import (
     UNKNOWN_ACK,
     HiddenQuorum,
@@ -99,7 +99,7 @@ def workload(manifest: Manifest) -> str:
     """Return "the locustfile shop.py against http://shop", or "the built-in workload writes"."""
     custom = manifest.custom
     if custom is None:
-        return f"the built-in workload {manifest.settings.workload or 'writes'}"
+        return f"the built-in workload {shown_spelling(manifest.settings.workload or 'writes')}"
     if custom.kind == "pgbench":
         return f"the pgbench script {custom.name}"
     if custom.host:

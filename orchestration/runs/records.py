@@ -206,7 +206,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         stall_ms: the length of the longest stall; absent if there was none.
         catch_up_ms: the mean catch-up time, including the warm-up. Only the built-in store has it,
             and only if every follower acknowledged all writes.
-        last_write: only for the seed workload on the built-in store, if no write failed.
+        last_write: only for the lab workload on the built-in store, if no write failed.
         status: the status.
         reason: why the status is not ``ok``, for people.
         reason_code: the reason for programs, as a code from ``orchestration/runs/reasons.py``.

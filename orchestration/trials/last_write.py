@@ -19,7 +19,7 @@ POLL_S: Final = 0.002
 
 
 class LastWriteWatch:
-    """A context for the load of one trial. It does nothing except for the seed workload.
+    """A context for the load of one trial. It does nothing except for the lab workload.
 
     By the time that Locust has exited, the followers may have caught up. But each load process
     writes its result as soon as it has its last response, so a thread waits for those files.

@@ -13,7 +13,7 @@ import msgspec
 from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.compat import renamed
 from orchestration.config.cluster import ClusterRequest
-from orchestration.config.limits import format_duration, format_quorums
+from orchestration.config.limits import format_duration, format_quorums, shown_spelling
 from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import (
     BURN_IN,
@@ -194,8 +194,9 @@ def _describe_plan(scenario: Scenario, pilot: Pilot | None) -> Iterator[str]:
         else f"{count(scenario.users or 1, 'client')} (closed loop)"
     )
     followers = count(scenario.cluster.followers, scenario.engine.follower_noun)
+    name = shown_spelling(scenario.name)
     yield (
-        f"Plan for {scenario.name} on {scenario.engine.display_name}: {followers}, "
+        f"Plan for {name} on {scenario.engine.display_name}: {followers}, "
         f"{wording.delays(scenario.cluster)}, {load}, seed {scenario.seed}."
     )
     yield from _describe_order(scenario)

@@ -138,7 +138,7 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     command = run.manifest.command
     if any(has_password(word) for word in (*command, run.manifest.leader_url)):
         return None
-    # The seed workload takes its settings from the environment, and has no fixed rate.
+    # The lab workload takes its settings from the environment, and has no fixed rate.
     if (words := repeatable(command, "sweep")) and run.manifest.settings.workload != "seed":
         return words
     manifest = run.manifest

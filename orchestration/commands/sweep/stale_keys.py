@@ -1,4 +1,4 @@
-"""The keys that differed right after the last write of the seed workload, and in the end."""
+"""The keys that differed right after the last write of the lab workload, and in the end."""
 
 import math
 from collections.abc import Sequence

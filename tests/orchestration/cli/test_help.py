@@ -116,7 +116,7 @@ def test_short_help_shows_all_usual_options(command, output):
 @pytest.mark.parametrize(
     ("command", "terms"),
     [
-        ("sweep", ["-f,", "-H,", "-u,", "-t,", "--k", "--attach", "sweep -f locustfile.py"]),
+        ("sweep", ["-f,", "-H,", "-u,", "-t,", "--k", "--attach", "sweep --workload lab"]),
         ("web", ["-f,", "-H,", "-u,", "--k", "--attach", "--web-port", "web -f locustfile.py"]),
         ("node", ACTIONS),
         ("", COMMANDS),

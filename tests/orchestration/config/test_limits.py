@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from orchestration.config import limits
 from orchestration.config.cluster import ACKS
+from orchestration.config.scenario import WORKLOADS
 from orchestration.engines.base.node_actions import ACTIONS
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
@@ -133,7 +134,7 @@ def test_durations_are_formatted_in_readable_units(seconds, expected):
 
 
 def test_every_synonym_stands_for_a_word_that_exists():
-    words = {*ENGINES, *ACKS, *ACTIONS}
+    words = {*ENGINES, *ACKS, *ACTIONS, *WORKLOADS}
     assert set(limits.SYNONYMS.values()) <= words
     assert not limits.SYNONYMS.keys() & {*ENGINES, *ACKS}
 
