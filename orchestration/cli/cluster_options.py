@@ -36,6 +36,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.spec import DELAY_MODELS
+from orchestration.system.terminal import one_line, print_note
 from orchestration.text import series
 
 SIZED_ENGINES = series(name for name, engine in ENGINES.items() if engine.axis == "size")
@@ -151,8 +152,6 @@ def scenario_request() -> SweepRequest:
 
 def warn_of_ignored(unchecked: Iterable[Threshold], **settings: object) -> None:
     """Name the scenario's limits and settings that this command does not use; None is unset."""
-    from orchestration.system.terminal import one_line  # noqa: PLC0415
-
     names = [f"{name}={value}" for name, value in settings.items() if value is not None]
     names += [f"limit `{limit.text}`" for limit in unchecked]
     if names:
@@ -161,18 +160,14 @@ def warn_of_ignored(unchecked: Iterable[Threshold], **settings: object) -> None:
 
 def announce_application(custom: CustomRequest) -> None:
     """Show a shell command that the user has not typed, also in a dry run."""
-    from orchestration.system.terminal import one_line  # noqa: PLC0415
-
     if custom.app and custom.app_folder and not click.get_current_context().params["is_quiet"]:
-        click.echo(one_line(f"The scenario starts the application with: {custom.app}"), err=True)
+        print_note(f"The scenario starts the application with: {one_line(custom.app)}")
 
 
 def _report_layout(links: tuple[Link, ...] | None, *, is_quiet: bool) -> None:
-    from orchestration.system.terminal import one_line  # noqa: PLC0415
-
     if links and (len(links) > 1 or leaders_zone(links)[0]):
         if not is_quiet:
-            click.echo(one_line(describe_layout(links)), err=True)
+            print_note(one_line(describe_layout(links)))
         for warning in layout_warnings(links):
             warn(one_line(warning))
 

@@ -20,6 +20,7 @@ from orchestration.config import limits
 from orchestration.engines.interface import registry
 from orchestration.errors import MEANINGS, UsageError
 from orchestration.shell import quote
+from orchestration.system.terminal import print_problem
 from orchestration.text import series
 
 _OLD_WORDS: Final = f"{__name__}.old_words"
@@ -352,7 +353,7 @@ def _refuse_locustfile(words: Sequence[str]) -> None:
 
 
 def warn(message: str) -> None:
-    click.echo(f"quorumeter: {message}", err=True)
+    print_problem(message)
 
 
 def warn_of_unused_locustfile(locustfile: Path | None) -> None:

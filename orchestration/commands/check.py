@@ -17,6 +17,7 @@ from orchestration.histories.register import RegisterFindings
 from orchestration.histories.sessions import first_loss
 from orchestration.report import charts, history_chart
 from orchestration.runs.folder import to_json
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_problem, print_whole
 from orchestration.text import ABSENT, count, decimals_apart, estimated, fixed
 
@@ -110,11 +111,11 @@ def _draw(
 def _print(judgment: Judgment, sentence: str) -> None:
     stdout = make_console()
     if judgment.verdict is Verdict.VALID:
-        stdout.print(sentence, soft_wrap=True)
+        print_message(stdout, sentence)
     if judgment.witness:
         _print_witness(judgment.witness)
     for line in _describe_writes(judgment.endings):
-        stdout.print(line, soft_wrap=True)
+        print_message(stdout, line)
 
 
 def _print_witness(operations: Sequence[Operation]) -> None:

@@ -28,6 +28,7 @@ from orchestration.runner.outcome import worst
 from orchestration.runs.folder import create_run_folder, to_json
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_problem, print_whole
 from orchestration.text import count
 
@@ -112,7 +113,7 @@ def _reproduce(
             f"Source: {failure.source}",
             f"How to avoid it: {failure.instead}",
         ):
-            make_console().print(text, soft_wrap=True)
+            print_message(make_console(), text)
     if observation.has_occurred:
         return ExitCode.OK
     print_problem(f"The failure did not occur this time. The logs are in {run.path}.")

@@ -18,6 +18,7 @@ from rich.text import Text
 
 from orchestration.report.document import Chart, Curves, Prose, Section, Table
 from orchestration.report.markup import code, fence, literal, printable, spans, split_first_sentence
+from orchestration.system.messages import print_message, print_unbroken
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -73,7 +74,7 @@ MOST_SPACED = 8
 def print_document(console: Console, document: Document) -> None:
     """Print the document's answer."""
     console.print()
-    console.print(_line(document.sentence, "bold"))
+    _print_sentences(console, document.sentence, "bold")
     if document.results:
         console.print(_results_grid(document.results, console.width))
     if document.table and any(document.table.rows):
@@ -82,14 +83,21 @@ def print_document(console: Console, document: Document) -> None:
         console.print(_line(f"{document.totals.heading}:"))
         console.print(drawn(fitting_columns(console, document.totals)))
     for warning in document.warnings:
-        console.print(_line(str(warning), "yellow"))
+        _print_sentences(console, str(warning), "yellow")
     if document.next_command:
-        # The terminal wraps the command: a line break of ours would be pasted with it.
-        console.print(Text(printable(document.next_command)), soft_wrap=True)
+        print_unbroken(console, Text(printable(document.next_command)))
     if check := document.check:
         # In a log it stays one line, which a search finds whole.
-        line = _line(f"{check.name}: {check.text}", STYLES[check.tone])
-        console.print(line, soft_wrap=not console.is_terminal)
+        print_message(console, _line(f"{check.name}: {check.text}").plain, STYLES[check.tone])
+
+
+def _print_sentences(console: Console, text: str, style: str) -> None:
+    """Unlike other messages, they also wrap in a log, to the width of the tables beside them."""
+    line = _line(text, style)
+    if console.file.isatty():
+        print_message(console, line.plain, style)
+    else:
+        console.print(line)
 
 
 def _results_grid(results: Sequence[Result], width: int) -> RichTable:

@@ -280,8 +280,8 @@ def _read_password(path: Path) -> str:
         mode = path.stat().st_mode
         if os.name == "posix" and mode & (stat.S_IRWXG | stat.S_IRWXO):
             raise UsageError(
-                f"--password-file {path} is accessible to other users. Restrict it with: "
-                f"chmod 600 {quote(str(path))}"
+                f"--password-file {path} is accessible to other users. Restrict it with:\n"
+                f"  chmod 600 {quote(str(path))}"
             )
         read = read_bytes if stat.S_ISREG(mode) else _read_once
         return to_utf8(read(path, CREDENTIALS)).decode().strip()

@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+from rich.console import Console
+from rich.padding import Padding
 from rich.text import Text
 
 from orchestration import shell
@@ -21,6 +23,7 @@ from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, ESTIMATE, REHEARSAL, SATURATE, run_type_name, to_json
 from orchestration.runs.latest import LATEST_NAME
 from orchestration.system.files import replace_file, with_remedies
+from orchestration.system.messages import print_unbroken
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
 
 INDEX = "index.html"
@@ -88,16 +91,22 @@ def print_runs(root: Path, *, is_json: bool) -> int:
         return 0
     console = make_console()
     for run in runs:
-        parts = (
-            Text(run.when),
-            Text(one_line(root / run.folder)),
-            Text(one_line(run.status), STYLES[run.tone]),
-            Text(one_line(run.label), "bold"),
-        )
-        console.print(Text("  ").join(filter(None, parts)), soft_wrap=True)
+        place = Text(f"{run.when}  {one_line(root / run.folder)}")
+        parts = Text(one_line(run.status), STYLES[run.tone]), Text(one_line(run.label), "bold")
+        _print_run(console, place, Text("  ").join(filter(None, parts)))
     if not runs:
         print_note(f"There are no runs in {root}. Run `quorumeter sweep` to create one.")
     return 0
+
+
+def _print_run(console: Console, place: Text, description: Text) -> None:
+    """Print one line, or the description below the run's path if the terminal is too narrow."""
+    line = Text("  ").join([place, description])
+    if line.cell_len <= console.width or not console.file.isatty():
+        print_unbroken(console, line)
+        return
+    print_unbroken(console, place)
+    console.print(Padding(description, (0, 0, 0, 2), expand=False))
 
 
 def write_index(root: Path, runs: list[ListedRun] | None = None) -> bool:

@@ -14,6 +14,7 @@ from orchestration.runs.folder import OUT_REMEDY, to_json
 from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE, publish
 from orchestration.shell import quote
 from orchestration.system.files import check_replaceable, replace_file, suggesting
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def print_plan(plan: Mapping[str, object], text: str, *, is_json: bool) -> int:
     if is_json:
         print_json(f"{json.dumps(plan, indent=2)}\n")
     else:
-        make_console().print(text, soft_wrap=True, markup=False)
+        print_message(make_console(), text)
     return 0
 
 

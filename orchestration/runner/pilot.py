@@ -188,7 +188,8 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     if delay and not pilot.is_sustained:
         measurement.progress.say(
             "Some results may be only upper bounds, because the nodes compete for cores at any "
-            f"rate. To measure with a simulated delay instead, press Ctrl-C and add --delay {delay}"
+            f"rate. To measure with a simulated delay instead, press Ctrl-C and add:\n"
+            f"  --delay {delay}"
         )
     return [*cold.values()]
 

@@ -18,7 +18,8 @@ from orchestration.engines.interface.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runs.records import TrialRow
-from orchestration.system.terminal import silent_console, wrapped
+from orchestration.system.messages import print_message
+from orchestration.system.terminal import silent_console
 from orchestration.text import ABSENT, count, exact, fixed, ms, seconds
 
 REFRESH_PER_S = 4
@@ -48,10 +49,10 @@ class Progress:
 
     def say(self, text: str, *, is_result: bool = False) -> None:
         """Print a text. Any other than a result may have commands to paste."""
-        if not is_result:
-            text = wrapped(text, self._console)
-        soft_wrap = not (is_result and self._console.is_terminal)
-        self._console.print(text, markup=False, emoji=False, highlight=False, soft_wrap=soft_wrap)
+        if is_result and self._console.is_terminal:
+            self._console.print(Text(text))
+        else:
+            print_message(self._console, text)
 
     @contextmanager
     def running(

@@ -334,7 +334,7 @@ def _context(scenario: Scenario, script: Script, exit_code: int, url: str) -> st
     if script.is_built_in and exit_code == STARTUP_FAILED:
         return (
             "\nQuorumeter does not create pgbench's tables in an existing cluster. If they are "
-            f"missing, create them with: pgbench --initialize {shell.quote(url)}"
+            f"missing, create them with:\n  pgbench --initialize {shell.quote(url)}"
         )
     return ""
 

@@ -414,7 +414,7 @@ def test_running_cluster_keeps_its_data_and_its_quorum(tool, kept, tmp_path):
     assert done.returncode == 0, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]
     assert (goods["faults"], goods["lost"], goods["history"]) == (1, 0, "valid")
-    (back,) = re.findall("switch back to the node leader, run: quorumeter (.*)", done.stderr)
+    (back,) = re.findall("switch back to the node leader, run:\n  quorumeter (.*)", done.stderr)
     assert tool.run(*back.split(), "--yes").returncode == 0
     assert kept.client.get(f"{kept.urls[0]}/dump").json() == theirs
     assert kept.client.get(f"{kept.urls[0]}/admin/quorum").json()["write_quorum"] == 2

@@ -101,7 +101,7 @@ def attached(patroni, command, say=lambda _: None):
 
 def run_suggestion(message):
     """Run the command at the end of a message, from another folder."""
-    command = re.findall(r"run: (cd .*)", message)[-1]
+    command = re.findall(r"run:\n  (cd .*)", message)[-1]
     subprocess.run(command, shell=True, check=True, cwd="/")  # noqa: S602 - as a user pastes it
 
 

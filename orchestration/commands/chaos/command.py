@@ -44,6 +44,7 @@ from orchestration.runs.folder import CHAOS, RunFolder, run_type_name, to_json
 from orchestration.runs.pilot import Pilot
 from orchestration.system import processes
 from orchestration.system.interrupt import Interrupted, SignalGuard
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_problem
 from orchestration.text import count, exact, series
 
@@ -139,7 +140,7 @@ def _print_leader(plan: ChaosPlan) -> None:
         command = shell.join(["quorumeter", "failover", *nodes, "--to", original.leader])
         print_problem(
             f"The node {leader} is now the leader. To switch back to the node {original.leader}, "
-            f"run: {command}"
+            f"run:\n  {command}"
         )
 
 
@@ -173,7 +174,7 @@ def dry_run(plan: ChaosPlan, *, is_json: bool, pilot: Pilot | None = None) -> in
     if pilot and pilot.rate_per_s is None:
         lines.append(forecast(pilot))
     lines += [f"Seed: {plan.seed}.", _duration(plan)]
-    make_console().print("\n".join(lines), soft_wrap=True)
+    print_message(make_console(), "\n".join(lines))
     return 0
 
 

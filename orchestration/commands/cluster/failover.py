@@ -26,7 +26,8 @@ from orchestration.engines.interface.administration import (
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.errors import ClusterError, ExitCode, OutcomeUnknownError
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, print_problem
+from orchestration.system.messages import print_message, print_unbroken
+from orchestration.system.terminal import make_console, print_problem, wrapped
 
 WATCH_POLL_S = 0.5
 
@@ -93,11 +94,12 @@ def _ask(question: str) -> str:
 
 
 def _print_result(console: Console, result: FailoverResult) -> None:
-    headline = Text.assemble((result.headline, "bold green"), " ", " ".join(result.details))
-    console.print(headline, soft_wrap=True)
+    text = Text(wrapped(" ".join([result.headline, *result.details]), console))
+    text.stylize("bold green", end=len(result.headline))
+    print_unbroken(console, text)
     for warning, style in ((result.write_problem, "red"), (result.data_loss, "bold red")):
         if warning:
-            console.print(Text(warning, style=style), soft_wrap=True)
+            print_message(console, warning, style)
 
 
 def watch(urls: Sequence[str], after_s: float, *, is_once: bool) -> int:

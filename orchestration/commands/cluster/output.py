@@ -8,11 +8,12 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from orchestration.engines.interface.administration import NodeTable
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_whole
 
 
 def print_line(text: str, console: Console | None = None) -> None:
-    (console or make_console()).print(text, soft_wrap=True)
+    print_message(console or make_console(), text)
 
 
 def print_document(value: object) -> None:

@@ -42,6 +42,7 @@ from orchestration.runs.folder import DRILL
 from orchestration.runs.latest import COPY_MARK, LATEST_NAME
 from orchestration.shell import quote
 from orchestration.system.interrupt import Interrupted, SignalGuard
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_note, print_problem, silent_console
 from orchestration.text import count, exact
 
@@ -87,7 +88,7 @@ def drill(
     _report_other_runs(plan, probe)
     confirm(f"{server.caveat} {_warning(plan, probe)}".lstrip(), is_confirmed=is_confirmed)
     console = silent_console() if output.is_quiet else make_console(stderr=True)
-    console.print(f"Connected to {server.version} ({server.durability}).", soft_wrap=True)
+    print_message(console, f"Connected to {server.version} ({server.durability}).")
     # Drop the table before it exists, so that none is created that the user cannot remove.
     _on_leader(probe, lambda session: session.drop())
     with SignalGuard(watch_parent=True) as guard, _owning_table(plan):

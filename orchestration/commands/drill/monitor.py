@@ -30,6 +30,7 @@ from orchestration.engines.interface.server import Relation
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.request_log import clock_ns
 from orchestration.runner.progress import REFRESH_PER_S
+from orchestration.system.messages import print_message
 from orchestration.text import count, exact, seconds
 
 # The first trigger waits for this long, so that the pool is open and there are writes to lose.
@@ -102,7 +103,7 @@ class Monitor:
         return self._tracker.last_ack_ns - LEAD_NS
 
     def say(self, text: str) -> None:
-        self._console.print(f"{self._clock_time(self.now_ns())}  {text}", soft_wrap=True)
+        print_message(self._console, f"{self._clock_time(self.now_ns())}  {text}")
 
     def wait(self, condition: Callable[[], bool], limit_s: float = math.inf) -> bool:
         """Return whether the condition came true within the time limit."""

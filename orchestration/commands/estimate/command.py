@@ -29,6 +29,7 @@ from orchestration.runner.index import write_index
 from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.output import PAGE
 from orchestration.runs.folder import ESTIMATE, timestamp, to_json
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_note
 from orchestration.text import exact, series
 
@@ -94,7 +95,7 @@ def run(
         print_document(console, document(observed, estimate))
         if estimate.flushes < SAMPLES_NEEDED["p99"]:
             advice = _longer_run(command, estimate.flushes, estimate.measured_s, "p99")
-            console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
+            print_message(console, advice)
     # The terminal has shown these warnings with the state, which the report and the memo lack.
     _save(replace(observed, notes=[*observed.notes, *state.warnings()]), out or DEFAULT_OUT)
     return ExitCode.UNKNOWN if is_changed else ExitCode.OK
@@ -108,7 +109,7 @@ def _longer_run(command: list[str], flushes: int, measured_s: float, percentile:
     if duration_s > WATCHED.high:
         return f"{shortage} Run the command again when the application writes more."
     longer = shell.join([*command, "--duration", f"{math.ceil(duration_s)}s"])
-    return f"{shortage} To collect enough, run: {longer}"
+    return f"{shortage} To collect enough, run:\n  {longer}"
 
 
 def _show_state(console: Console, state: ReplicationState, leader_url: str) -> None:

@@ -37,6 +37,7 @@ from orchestration.runs.folder import REHEARSAL, RunFolder, to_json
 from orchestration.system import silence
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
+from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_problem, silent_console
 from orchestration.text import count, exact, series
 
@@ -105,7 +106,7 @@ class _Rehearsal:
     console: Console
 
     def say(self, text: str) -> None:
-        self.console.print(text, soft_wrap=True, markup=False)
+        print_message(self.console, text)
 
     def run(self, faults: Sequence[Fault]) -> None:
         for number, fault in enumerate(faults, 1):

@@ -53,7 +53,7 @@ class QuorumCommand(ABC):
             _journal_key(key),
             {"k": str(self.original), "by_hand": self._by_hand},
             reminder=f"A run on {key} ended before it restored k={self.original}. Unless you "
-            f"have restored it since, run: {self._by_hand}",
+            f"have restored it since, run:\n  {self._by_hand}",
         )
         context.say(f"If this run is killed, restore k={original} with:\n  {self._by_hand}")
 
@@ -159,7 +159,7 @@ class ServerQuorumCommand(QuorumCommand):
         if self._is_overridden():
             self._context.say(
                 "The write quorum was changed outside this run, and that change is kept. If the "
-                f"manager made it, or to return to the original k={k}, run: {self._by_hand}"
+                f"manager made it, or to return to the original k={k}, run:\n  {self._by_hand}"
             )
             journal.forget_settings(_journal_key(self._key))
             return
@@ -173,11 +173,11 @@ class ServerQuorumCommand(QuorumCommand):
                 now = "cannot report its k" if shown is None else f"shows k={shown}"
                 raise ClusterError(
                     f"The original k={k} may not be in effect: the server {now}. {problem}\n"
-                    f"To restore it, run: {self._by_hand}"
+                    f"To restore it, run:\n  {self._by_hand}"
                 ) from problem
             self._context.say(
                 f"The command failed, but the server shows the original k={k}. If the manager "
-                f"still applies another k, run: {self._by_hand}"
+                f"still applies another k, run:\n  {self._by_hand}"
             )
         journal.forget_settings(_journal_key(self._key))
 
@@ -261,7 +261,7 @@ class ClientQuorumCommand(QuorumCommand):
         except ClusterError as problem:
             raise ClusterError(
                 f"The application may not have its original k={k}. {problem}\n"
-                f"To restore it, run: {self._by_hand}"
+                f"To restore it, run:\n  {self._by_hand}"
             ) from problem
         journal.forget_settings(_journal_key(self._key))
 
@@ -279,7 +279,7 @@ def refuse_unrestored(cluster: ShowsQuorum, key: str) -> None:
             raise ClusterError(
                 f"An earlier run did not restore k={left['k']}, and the server shows k={shown}. To "
                 f"keep k={shown}, delete {journal.path_of(_journal_key(key))}. To restore "
-                f"k={left['k']}, run: {left['by_hand']}"
+                f"k={left['k']}, run:\n  {left['by_hand']}"
             )
         journal.forget_settings(_journal_key(key))
 

@@ -336,7 +336,7 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
             if now.start_id != original.start_id:
                 self.context.say(
                     f"Unless {name} has been restarted, it keeps the link delays of the run. If it "
-                    f"becomes the leader again, run: {original.by_hand(name)}"
+                    f"becomes the leader again, run:\n  {original.by_hand(name)}"
                 )
             elif record.is_ours(name, now.text) or record.is_expected(name, ANY_DELAYS):
                 self._control.set_delays(self._leader_url, delays.range_ms, delays.links)

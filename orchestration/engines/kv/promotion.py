@@ -172,8 +172,8 @@ def promote(
         response = control.promote(target.url, write_quorum=quorum, force=force)
     except OutcomeUnknownError as error:
         raise OutcomeUnknownError(
-            f"{_sentence(error)} {target.node_id} may still become the leader. Check with "
-            f"quorumeter status --attach {shell.quote(target.url)}"
+            f"{_sentence(error)} {target.node_id} may still become the leader. Check with:\n"
+            f"  quorumeter status --attach {shell.quote(target.url)}"
         ) from error
     open_s = time.perf_counter()
     written_s, problem = _write_once(control, target, str(response["epoch"]))

@@ -307,7 +307,7 @@ class AttachedMongo(MongoServers, AttachedCluster):
         if roles := missing_roles(login["authenticatedUserPrivileges"]):
             raise RefusedError(
                 f"Cannot measure {self.leader_url}: the user lacks privileges. As an "
-                f"administrator, run this in mongosh: {grant(user['db'], user['user'], roles)}"
+                f"administrator, run this in mongosh:\n  {grant(user['db'], user['user'], roles)}"
             )
 
     def quorum(self) -> Quorum:

@@ -94,7 +94,7 @@ def test_a_pilot_that_finds_no_rate_suggests_a_delay_at_once(
     monkeypatch.setattr("orchestration.runner.pilot.machine", lambda: {"cores": 2})
     monkeypatch.setattr(Progress, "say", lambda _, text, **__: said.append(text))
     measure(started(tmp_path, links=same_links(1, (0.0, 0.0))), capacity_per_s)
-    assert any("add --delay" in text for text in said) == is_advised
+    assert any("add:\n  --delay" in text for text in said) == is_advised
 
 
 @pytest.mark.parametrize(("stop_at", "rate_per_s"), [(1, 260), (5, 130)])

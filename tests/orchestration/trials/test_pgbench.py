@@ -278,7 +278,7 @@ def test_existing_cluster_gets_no_tables_but_a_command(cluster, program, monkeyp
     pgbench.create_tables(scenario, existing, SECRET)
     with pytest.raises(UsageError, match="pgbench_branches") as raised:
         pgbench.rehearse(scenario, existing, SECRET)
-    name, *arguments = shlex.split(str(raised.value).partition("create them with: ")[2])
+    name, *arguments = shlex.split(str(raised.value).partition("create them with:\n")[2])
     assert name == "pgbench"
     monkeypatch.setenv("PGPASSWORD", SECRET)
     subprocess.run([program, *arguments], check=True, capture_output=True)

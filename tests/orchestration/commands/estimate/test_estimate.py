@@ -495,7 +495,7 @@ def test_estimate_requires_commits(estimate):
     code, estimated_waits, stderr = estimate()
     assert (code, estimated_waits) == (2, None)
     # The server itself writes to its log now and then.
-    assert "Run the command " in stderr or "run: quorumeter estimate " in stderr
+    assert "Run the command " in stderr or "run:\n  quorumeter estimate " in stderr
     assert "Connected standbys: follower1 (async)" in stderr
 
 
@@ -514,7 +514,7 @@ def test_suggested_command_repeats_the_options_with_a_longer_duration(
         assert run(["estimate", url, "--duration", "2s", *options]) == 2
     stderr = capfd.readouterr().err
     assert SECRET not in stderr
-    program, *words = shlex.split(stderr.rpartition("run: ")[2])
+    program, *words = shlex.split(stderr.rpartition("run:\n")[2])
     assert [program, *words[:-1]] == ["quorumeter", "estimate", url, *options, "--duration"]
     assert int(words[-1].removesuffix("s")) > 10  # the writer commits under 100 times per second
     assert run(words) == 0

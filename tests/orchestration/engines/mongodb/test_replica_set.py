@@ -323,7 +323,7 @@ def test_one_statement_grants_all_missing_roles(members, fill):
     with pytest.raises(RefusedError, match="clusterMonitor") as refusal, attached(address):
         pass
     with members._client(members.leader_url) as administrator:
-        mongosh(administrator, str(refusal.value).partition("mongosh: ")[2])
+        mongosh(administrator, str(refusal.value).partition("mongosh:\n  ")[2])
     with attached(address) as cluster:
         assert_load_reaches(cluster)
         assert cluster.client_waits()
