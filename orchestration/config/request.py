@@ -281,6 +281,19 @@ def with_environment(request: SweepRequest, environment: Mapping[str, str]) -> S
 
 
 def ignored_variables(request: SweepRequest, environment: Mapping[str, str]) -> list[str]:
+    """Return warnings about variables that a user of the lab may expect to have an effect."""
+    return _ignored_spawn_cluster(request, environment) + _ignored_delays(request, environment)
+
+
+def _ignored_spawn_cluster(request: SweepRequest, environment: Mapping[str, str]) -> list[str]:
+    spawn = environment.get("SPAWN_CLUSTER", "").strip()
+    if spawn.lower() not in _FALSE or request.cluster.attach_url is not None:
+        return []
+    remedy = "To measure an existing cluster, pass its URL with --attach."
+    return [f"The sweep ignores SPAWN_CLUSTER={spawn}. {remedy}"]
+
+
+def _ignored_delays(request: SweepRequest, environment: Mapping[str, str]) -> list[str]:
     """Return a warning about the nodes' link delays, since the lab workload reads many others."""
     bounds = {name: environment.get(name, "").strip() for name in ("MIN_DELAY_MS", "MAX_DELAY_MS")}
     names = [name for name, text in bounds.items() if text]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import filecmp
 import json
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -11,7 +12,7 @@ from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import OUT_REMEDY, to_json
-from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE, publish
+from orchestration.runs.latest import CHART_FILE, COPIED, PERF_SUMMARY_FILE, publish
 from orchestration.shell import quote
 from orchestration.system.files import check_replaceable, replace_file, suggesting
 from orchestration.system.messages import print_message
@@ -62,13 +63,7 @@ def report_run(
         is_quiet = output.is_quiet or bool(problem)  # the problem names the report
         print_results(report.results, report.document, page, replace(output, is_quiet=is_quiet))
     if root is not None:
-        refusals = publish(root, folder)
-        for refusal in refusals:
-            print_note(refusal)
-        if output.names_copies and not output.is_quiet:
-            place = folder if refusals else root
-            print_note(f"Chart: {place / CHART_FILE}")
-            print_note(f"Summary: {place / PERF_SUMMARY_FILE}")
+        _publish(root, folder, output)
         write_index(root)
     hint = ""
     if outcome.status != "complete" and run_type.to_finish:
@@ -77,6 +72,31 @@ def report_run(
         # The hint comes last and on its own line, because it may end with a command to paste.
         print_problem(f"{problem}\nReport: {page}\n{hint}".rstrip())
     return exit_code if override is None else override
+
+
+def _publish(root: Path, folder: Path, output: OutputOptions) -> None:
+    """Make a run the latest one, and name its copies if they are wanted or replace others."""
+    earlier = [root / name for name in COPIED if (root / name).exists()]
+    refusals = publish(root, folder)
+    for refusal in refusals:
+        print_note(refusal)
+    if output.is_quiet:
+        return
+    if output.names_copies:
+        place = folder if refusals else root
+        print_note(f"Chart: {place / CHART_FILE}")
+        print_note(f"Summary: {place / PERF_SUMMARY_FILE}")
+        return
+    for path in earlier:
+        if _is_copy(path, folder / path.name):
+            print_note(f"Replaced: {path}")
+
+
+def _is_copy(path: Path, original: Path) -> bool:
+    try:
+        return filecmp.cmp(path, original, shallow=False)
+    except OSError:  # only a sweep has such files
+        return False
 
 
 def print_plan(plan: Mapping[str, object], text: str, *, is_json: bool) -> int:

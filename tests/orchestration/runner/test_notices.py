@@ -1,0 +1,61 @@
+"""A sweep says what it does that its user may not expect."""
+
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.config.request import SweepRequest, ignored_variables, with_environment
+from orchestration.runner.outcome import RunOutcome
+from orchestration.runner.output import OutputOptions, report_run
+from orchestration.runs.latest import COPIED
+from tests.orchestration.report import simulated
+
+pytestmark = pytest.mark.usefixtures("no_charts")
+
+
+@pytest.fixture
+def finish(tmp_path, capsys):
+    """Ends a sweep, and returns the names of the shared files that it says it has replaced."""
+
+    def finish_run(name, **options):
+        folder = tmp_path / "writes" / name
+        simulated.write_run(folder, simulated.sweep([0, 3], trials=1))
+        report_run(folder, RunOutcome("complete"), OutputOptions(**options), root=tmp_path)
+        notes = capsys.readouterr().err.splitlines()
+        return tuple(file for file in COPIED if f"Replaced: {tmp_path / file}" in notes)
+
+    return finish_run
+
+
+def test_sweep_names_the_files_of_an_earlier_one_that_it_replaces(finish):
+    assert finish("first") == ()
+    assert finish("second") == COPIED
+    assert finish("third", is_quiet=True) == ()
+
+
+def test_file_that_was_left_unchanged_is_not_called_replaced(finish, tmp_path):
+    finish("first")
+    (tmp_path / COPIED[0]).unlink()
+    (tmp_path / COPIED[0]).mkdir()
+    assert finish("second") == COPIED[1:]
+
+
+@pytest.mark.parametrize(
+    ("options", "value", "is_warned"),
+    [
+        ("--quick", "0", True),
+        ("", " False", True),
+        ("--workload lab --engine kv", "0", True),
+        ("", "1", False),
+        ("", "", False),
+    ],
+)
+def test_sweep_says_that_it_ignores_spawn_cluster(options, value, is_warned, monkeypatch, capsys):
+    monkeypatch.setenv("SPAWN_CLUSTER", value)
+    assert run(["sweep", "--dry-run", *options.split()]) == 0
+    assert (f"ignores SPAWN_CLUSTER={value.strip()}." in capsys.readouterr().err) is is_warned
+
+
+def test_lab_that_follows_spawn_cluster_does_not_warn():
+    environment = {"SPAWN_CLUSTER": "0"}
+    request = with_environment(SweepRequest(workload="seed"), environment)
+    assert ignored_variables(request, environment) == []
