@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     from matplotlib.figure import Figure
 
+    from orchestration.report.bars import Bars
+
 Tone = Literal["good", "bad", "doubtful", "absent"]
 
 
@@ -226,6 +228,7 @@ class Document:
         judgements: The run's status, at the top of a page.
         sentence: The answer in one or two sentences. The first is the heading of a page.
         totals: A second table, which sums up the rows of the first.
+        bars: What a terminal shows in place of the chart, if it has room.
         check: A verdict in one line. It is below the table on a page, and last on a terminal.
         warnings: One for each cause that applies to this run.
         next_command: A suggested follow-up command, shown on its own lines for pasting.
@@ -243,6 +246,7 @@ class Document:
     chart: Chart | None = None
     table: Table | None = None
     totals: Table | None = None
+    bars: Bars | None = None
     check: Judgement | None = None
     warnings: Sequence[Caution] = ()
     next_command: str | None = None

@@ -16,6 +16,7 @@ from rich.measure import Measurement
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from orchestration.report.bars import Bars, bar_lines, room_for
 from orchestration.report.document import Chart, Curves, Prose, Section, Table
 from orchestration.report.markup import code, fence, literal, printable, spans, split_first_sentence
 from orchestration.system.messages import print_message, print_unbroken
@@ -79,6 +80,8 @@ def print_document(console: Console, document: Document) -> None:
         console.print(_results_grid(document.results, console.width))
     if document.table and any(document.table.rows):
         console.print(drawn(fitting_columns(console, document.table)))
+    if document.bars:
+        _print_bars(console, document.bars)
     if document.totals and any(document.totals.rows):
         console.print(_line(f"{document.totals.heading}:"))
         console.print(drawn(fitting_columns(console, document.totals)))
@@ -89,6 +92,12 @@ def print_document(console: Console, document: Document) -> None:
     if check := document.check:
         # In a log it stays one line, which a search finds whole.
         print_message(console, _line(f"{check.name}: {check.text}").plain, STYLES[check.tone])
+
+
+def _print_bars(console: Console, bars: Bars) -> None:
+    if room_for(console, bars.bars):
+        console.print(_line(f"{bars.heading}:"))
+        console.print(*bar_lines(console, bars.bars), sep="\n", end="\n\n")
 
 
 def _print_sentences(console: Console, text: str, style: str) -> None:

@@ -50,6 +50,7 @@ def document(run: Run, summary: Summary) -> Document:
     )
     table = tables.latency_table(run, configurations)
     totals = stale_keys.counts_table(run, configurations)
+    bars = tables.latency_bars(run, configurations)
     blocks: list[Block] = []
     if protection := protection_in(summary.outcome):
         subject = "the cluster" if wording.hidden_quorum(manifest) else f"k={summary.main_k}"
@@ -62,6 +63,7 @@ def document(run: Run, summary: Summary) -> Document:
             table, heading=f"All {plural(noun)} after the warm-up", caption="", look=""
         )
         table = requests.overview(configurations, main, noun)
+        bars = None  # the answer is about single requests, whose shape the mean of all would hide
         if main and any(request.shown_cost_ms for request in main.operations.values()):
             # The headline is about one request, which this chart does not show.
             finding = range_of(run, configurations, "mean")
@@ -89,6 +91,7 @@ def document(run: Run, summary: Summary) -> Document:
         chart=chart,
         table=table,
         totals=totals,
+        bars=bars,
         check=parity_line(run),
         warnings=cautions(run, summary, configurations),
         next_command=summary.next_command,
@@ -169,7 +172,7 @@ def _measured_time(run: Run, summary: Summary) -> Iterator[Result]:
         where = "at k=0" if run.manifest.settings.is_quick else "at each k"
         if wording.hidden_quorum(run.manifest):
             where = "in total"
-        yield Result("Measured", f"{measured} s {where}")
+        yield Result("Duration", f"{measured} s of measured load {where}")
 
 
 OPEN_LOOP: Final = (
@@ -198,6 +201,11 @@ def method(run: Run) -> Terms:
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
         "Tables": f"{LEGEND} A marked difference can err in either direction.",
     }
+    if run.manifest.settings.workload == "seed":
+        terms["Headline"] = (
+            "It compares the smallest and the largest k, if both have a clear result. Other "
+            "statements are about the k that puts each write on a majority, or else the largest k."
+        )
     if users := sorted(row.tasks.users for row in run.rows if row.tasks):
         terms["Latency"] = SCHEDULED_TASKS.format(users=span(map(exact, (users[0], users[-1]))))
     if any(row.catch_up_ms is not None for row in run.rows):

@@ -59,7 +59,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         missing: a description of the trials that did not run.
         title, headline: the main result, in a short and a full form.
         sentence: the headline, guarantees, advice and command in one text.
-        main_k: the k that the headline describes.
+        main_k: the k that the headline describes, unless that compares the lab's smallest and
+            largest k.
         guarantees: sentences on the durability and availability of that k. The list is empty if
             replicas differed, or the workload may not have waited.
         advice: what to do about missing results. It introduces ``next_command``, or replaces it.

@@ -16,6 +16,7 @@ from orchestration.findings import wording
 from orchestration.findings.configurations import measured_ms, valid_among
 from orchestration.findings.figure import text_of
 from orchestration.report import sections
+from orchestration.report.bars import Bar, Bars
 from orchestration.report.document import Column, Table, words
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import ABSENT, exact, fixed, plural, series
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Run, TrialRow
+
+# More would push the headline off the screen, together with as many rows of the table.
+MOST_BARS = 12
 
 
 def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
@@ -64,6 +68,19 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     if wording.hidden_quorum(run.manifest):
         columns[0], caption = Column("k", ["unknown"] * len(configurations), is_key=True), ""
     return Table(columns=columns, caption=caption, look="main")
+
+
+def latency_bars(run: Run, configurations: Sequence[Configuration]) -> Bars | None:
+    """Return the mean latency at each k, if there are several and they fit on a screen."""
+    decimals = page_decimals(configurations)
+    bars = []
+    for label, configuration in wording.labeled(configurations):
+        if mean := configuration.shown_ms.get("mean"):
+            is_certain = mean.is_valid and mean.origin == "measured"
+            bars.append(Bar(label, mean.value, f"{mean.text(decimals)} ms", is_certain))
+    if not 1 < len(bars) <= MOST_BARS:
+        return None
+    return Bars(f"Mean latency of {samples_noun(run, configurations)}", bars)
 
 
 def _with_unit_below(column: Column) -> Column:

@@ -67,7 +67,7 @@ def test_a_stall_is_named_with_its_length(make_run):
     rows[-1] = rows[-1] | {"stall_ms": 1_020.0}
     text = shown(make_run(rows))
     assert "Responses stalled at k=3, for up to 1.02 s, in 1 of 3 trials." in text
-    assert text.count("30 s at each k") == 1
+    assert text.count("30 s of measured load at each k") == 1
 
 
 def test_a_stall_in_a_run_that_recorded_none_is_inferred(make_run):
