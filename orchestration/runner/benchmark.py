@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.runner.measurement import TrialSchedule
     from orchestration.runner.output import OutputOptions
+    from orchestration.runner.trial_table import TrialTable
     from orchestration.system.interrupt import SignalGuard
     from orchestration.trials.locust import TrialRunner
 
@@ -65,6 +66,7 @@ class Benchmark:
         done: the trials that were measured before the run was resumed.
         repeated: the trials whose distorted attempts were discarded before, once for each attempt.
         announcement: the sentence that says how long the run will take.
+        table: what a terminal shows of the finished trials, instead of a line for each.
     """
 
     request: SweepRequest
@@ -74,6 +76,7 @@ class Benchmark:
     done: tuple[PlannedTrial, ...] = ()
     repeated: tuple[PlannedTrial, ...] = ()
     announcement: str = ""
+    table: TrialTable | None = None
 
 
 def resolve(request: SweepRequest, *, fresh_seed: int) -> Scenario:
@@ -190,7 +193,10 @@ def run_benchmark(
     secret = password_of(scenario.cluster, benchmark.request.cluster.password_file)
     clusters = make_clusters(benchmark, guard, secret)
     progress = make_progress(
-        make_console(stderr=True), clusters.positions, is_quiet=output.is_quiet
+        make_console(stderr=True),
+        clusters.positions,
+        is_quiet=output.is_quiet,
+        table=benchmark.table,
     )
     importer = ThreadPoolExecutor(max_workers=1)
 
@@ -220,6 +226,7 @@ def run_benchmark(
             progress.say(benchmark.announcement)
         outcome = measurement.execute(measure)
     with guard.held():
+        progress.finish()
         importer.shutdown()
         gather_timelines(run.folder.path)
         # A report would suggest --resume, which refuses the workload's file once it is corrected.

@@ -17,6 +17,7 @@ from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.interface.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
+from orchestration.runner.trial_table import SHORT_CAUSES, TrialTable, quorum_label
 from orchestration.runs.records import TrialRow
 from orchestration.system.messages import print_message
 from orchestration.system.terminal import silent_console
@@ -26,8 +27,6 @@ REFRESH_PER_S = 4
 # The planned pace weighs as much as this many finished steps, so that one slow first step does not
 # multiply the estimate.
 PLANNED_STEPS_WEIGHT = 3
-# The report has the reason, once for all trials.
-SHORT_CAUSES = {"machine-bound": "busy machine", "generator-bound": "load generator lagged"}
 
 
 def announcement(what: str, expected_s: float) -> str:
@@ -116,6 +115,9 @@ class Progress:
             consequence += ", derived from k=0"
         self.say(f"[{consequence}] {describe_trial(trial, row)}", is_result=True)
 
+    def finish(self) -> None:
+        """Print what only the live view has shown, after the last trial."""
+
     def _reach(self, done: int) -> None:
         if done != self._done:
             self._done, self._last_step_at = done, self._clock()
@@ -192,11 +194,44 @@ class LiveProgress(Progress):
         return Group(self._bar, *filter(None, (self._load, self._replicas)))
 
 
-def _quorum(trial: PlannedTrial) -> str:
-    is_baseline_of_majority = trial.ack == "majority" and not trial.k
-    if trial.ack in {"", "memory"} or is_baseline_of_majority:
-        return f"k={trial.k}"
-    return f"k={trial.k} {trial.ack}"
+class TableProgress(LiveProgress):
+    """Fills a table above the live view. Only a trial with bad news also gets a line.
+
+    The table disappears with the view, because the report follows with its own.
+    """
+
+    def __init__(
+        self, console: Console, ask_positions: Callable[[], Positions | None], table: TrialTable
+    ) -> None:
+        super().__init__(console, ask_positions)
+        self._table = table
+
+    def trial_ended(self, trial: PlannedTrial, row: TrialRow) -> None:
+        self._table.add(trial, row)
+        if _has_bad_news(row):
+            super().trial_ended(trial, row)
+        else:
+            self._reach(self._done + 1)
+
+    def trial_set_aside(
+        self, trial: PlannedTrial, row: TrialRow, *, is_derived: bool = False
+    ) -> None:
+        if trial.attempt != BURN_IN or _has_bad_news(row):
+            super().trial_set_aside(trial, row, is_derived=is_derived)
+
+    def finish(self) -> None:
+        if sentence := self._table.distortions():
+            self.say(sentence)
+
+    def _render(self) -> RenderableType:
+        table = Text("\n", no_wrap=True, overflow="crop").join(self._table.lines(self._console))
+        return Group("", table, "", super()._render())
+
+
+def _has_bad_news(row: TrialRow) -> bool:
+    """Whether a trial needs a line. A busy machine can affect all, so `finish` sums those up."""
+    is_summed_up = row.status == "ok" or row.status in SHORT_CAUSES
+    return bool(row.stall_ms) or any(row.errors.values()) or not is_summed_up
 
 
 def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
@@ -216,10 +251,10 @@ def describe_trial(trial: PlannedTrial, row: TrialRow) -> str:
 
 def _name(trial: PlannedTrial) -> str:
     if trial.pilot_step:
-        return f"{_quorum(trial)}, trying {exact(trial.rate_per_s or 0)}/s"
+        return f"{quorum_label(trial)}, trying {exact(trial.rate_per_s or 0)}/s"
     if trial.attempt == BURN_IN:
-        return f"{_quorum(trial)}, warm-up trial"
-    return f"{_quorum(trial)}, trial {trial.block + 1}"
+        return f"{quorum_label(trial)}, warm-up trial"
+    return f"{quorum_label(trial)}, trial {trial.block + 1}"
 
 
 def describe_row(row: TimelineRow) -> str:
@@ -246,13 +281,21 @@ def make_progress(
     ask_positions: Callable[[], Positions | None] = lambda: None,
     *,
     is_quiet: bool,
+    table: TrialTable | None = None,
 ) -> Progress:
-    """Return a silent progress if quiet, a live one on a terminal, and lines elsewhere."""
+    """Return a silent progress if quiet, a live one on a terminal, and lines elsewhere.
+
+    Args:
+        table: replaces the lines of ordinary trials on a terminal that has room for it.
+    """
     if is_quiet:
         return Progress()
-    # `is_terminal` is also true for a log file in CI with FORCE_COLOR.
-    is_live = console.is_terminal and console.file.isatty()
-    return LiveProgress(console, ask_positions) if is_live else Progress(console)
+    # `is_interactive` is also true for a log file in CI with FORCE_COLOR.
+    if not (console.is_interactive and console.file.isatty()):
+        return Progress(console)
+    if table is not None and table.fits(console):
+        return TableProgress(console, ask_positions, table)
+    return LiveProgress(console, ask_positions)
 
 
 def _ms(value: float | None) -> str:

@@ -47,6 +47,7 @@ from orchestration.runner.output import OutputOptions, print_plan
 from orchestration.runner.pilot import at_rate, forecast, planned_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runner.run_types import run_type_of
+from orchestration.runner.trial_table import TrialTable
 from orchestration.runs.folder import SCHEMA
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.system.files import replace_file
@@ -60,7 +61,7 @@ if TYPE_CHECKING:
     from orchestration.config.scenario import PlannedTrial
     from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.runs.pilot import Pilot
-    from orchestration.runs.records import Run
+    from orchestration.runs.records import Run, TrialRow
 
 
 # A sweep that takes longer than this prints a warning, even with --quiet.
@@ -84,7 +85,18 @@ def start(request: SweepRequest, *, fresh_seed: int) -> Benchmark:
             "intend that, check --duration and --warmup. A time without a unit is in seconds."
         )
     pilot = msgspec.to_builtins(planned_pilot(request, scenario))
-    return _announced(begin(request, scenario, planned_trials=len(plan(scenario)), pilot=pilot))
+    benchmark = begin(request, scenario, planned_trials=len(plan(scenario)), pilot=pilot)
+    return _announced(replace(benchmark, table=_table(scenario, {})))
+
+
+def _table(scenario: Scenario, finished: Mapping[PlannedTrial, TrialRow]) -> TrialTable | None:
+    """Return the table for the progress. A quick sweep has none, because it runs only k=0."""
+    if scenario.is_quick:
+        return None
+    table = TrialTable(plan(scenario))
+    for trial, row in finished.items():
+        table.add(trial, row)
+    return table
 
 
 def _announced(benchmark: Benchmark) -> Benchmark:
@@ -276,15 +288,17 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
     only = scenario.acks[0]
     planned: dict[tuple[int, int, str], PlannedTrial]
     planned = {(trial.block, trial.k, trial.ack): trial for trial in plan(scenario)}
-    measured = {(row.block, row.k, row.kind or only) for row in rows}
-    done = tuple(trial for place, trial in planned.items() if place in measured)
+    measured = {(row.block, row.k, row.kind or only): row for row in rows}
+    done = {trial: measured[place] for place, trial in planned.items() if place in measured}
     repeated = tuple(
         planned[row.block, row.k, row.kind]
         for row in stored.set_aside
         if row.attempt != BURN_IN and (row.block, row.k, row.kind) in planned
     )
     run.manifest |= {"schema": SCHEMA, "clusters": msgspec.to_builtins(stored.manifest.clusters)}
-    return Benchmark(request, scenario, run, cores, done, repeated)
+    return Benchmark(
+        request, scenario, run, cores, tuple(done), repeated, table=_table(scenario, done)
+    )
 
 
 def _is_last_distorted(run: Run) -> bool:
