@@ -1,6 +1,7 @@
 """``up``, ``status``, ``parity`` and ``down``: a cluster that outlives the command."""
 
 import json
+import re
 import socket
 
 import httpx
@@ -24,6 +25,8 @@ def test_up_keeps_a_cluster_that_down_ends(tool):
     assert leader_url in json.dumps(status)
     parity = tool.run("parity")
     assert parity.returncode == 0, parity.stderr
+    assert re.search(r"follower1 at http://\S+ +match", parity.stdout)
+    assert parity.stdout.endswith("Both followers caught up and matched the leader.\n")
     second = tool.run("up")
     assert second.returncode != 0
     assert "quorumeter down" in second.stderr

@@ -20,10 +20,11 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
 from orchestration.report.markup import plain
-from orchestration.report.parity import detail_of, full_name, grouped, predicate_of
+from orchestration.report.parity import all_of, detail_of, full_name, grouped, predicate_of
 from orchestration.runner.clusters import identify_cluster, password_of, report_leftover
 from orchestration.system.terminal import (
     make_console,
+    one_line,
     print_note,
     print_problem,
     print_whole,
@@ -73,6 +74,8 @@ def parity(
         print_document(msgspec.to_builtins(result))
     else:
         print_whole(make_console(), _parity_table(result))
+        if result.status == "match" and result.replicas:
+            print_line(_describe_match(result))
     code = OF_PARITY[result.status]
     if code != ExitCode.OK:
         clauses = grouped(
@@ -102,14 +105,21 @@ def _administer(
     return administer(spec, ClusterContext(secret=password_of(spec, password_file), say=print_note))
 
 
+def _describe_match(result: Parity) -> str:
+    followers = all_of(len(result.replicas), "follower").capitalize()
+    if result.key_count is None:
+        return f"{followers} caught up with the leader. No data was compared."
+    return f"{followers} {predicate_of('match', 'leader')}."
+
+
 def _parity_table(result: Parity) -> Table:
-    url = Column("replica", no_wrap=True)
-    table = Table(url, "status", Column("detail", overflow="fold"), box=box.SIMPLE_HEAD)
+    replica = Column("replica", no_wrap=True)
+    table = Table(replica, "status", Column("detail", overflow="fold"), box=box.SIMPLE_HEAD)
     for check in result.replicas:
         detail = check.detail
         if check.status != "match":
             detail = plain(detail_of(check))
         elif result.key_count is not None:
             detail = count(result.key_count, "key")
-        table.add_row(check.url, check.state, detail)
+        table.add_row(one_line(full_name(check.url, check.node_id)), check.state, detail)
     return table

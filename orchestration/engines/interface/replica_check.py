@@ -36,7 +36,8 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
         cause: why the status is ``error``, if that is due to this follower.
         differing_keys: how many keys are missing, different or extra. It is absent for a match, if
             no keys were read, and in runs up to version 0.7.0.
-        node_id: the name of a follower of the built-in store that did not match.
+        node_id: the name of a follower of the built-in store. A run stores it only if that follower
+            did not match.
     """
 
     url: str

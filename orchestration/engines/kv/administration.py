@@ -5,6 +5,8 @@ from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Any
 
+from msgspec.structs import replace
+
 from orchestration.engines.interface.administration import (
     Administration,
     FailoverPlan,
@@ -20,7 +22,7 @@ from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.engines.interface.status import Leftover
 from orchestration.engines.kv import KV, failover
 from orchestration.engines.kv.attached import AttachedKvCluster
-from orchestration.engines.kv.client import NodeClient
+from orchestration.engines.kv.client import Health, NodeClient
 from orchestration.engines.kv.description import Target, describe_target, recorded_target, target_at
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.inspection import inspect
@@ -91,7 +93,7 @@ class KvAdministration(Administration):
             for url, problem in answers.items()
             if isinstance(problem, ClusterError) and url in followers
         }
-        return check_parity(
+        parity = check_parity(
             self._control,
             target.leader_url,
             target.follower_urls,
@@ -99,6 +101,12 @@ class KvAdministration(Administration):
             unreachable=unreachable,
             say=say,
         )
+        names = {url: each.node_id for url, each in answers.items() if isinstance(each, Health)}
+        named = (
+            replace(check, node_id=check.node_id or names.get(check.url))
+            for check in parity.replicas
+        )
+        return Parity.of(named, parity.key_count)
 
     def plan_failover(self, request: FailoverRequest) -> FailoverPlan:
         return failover.plan(self._control, inspect(self._control, self._urls), request)
