@@ -45,6 +45,22 @@ def test_report_has_its_drawings_without_scripts(root, new_page):
     expect(page.locator("figure svg").first).to_be_in_viewport()
 
 
+@pytest.mark.parametrize("width", [390, 900])
+def test_only_a_table_that_overflows_has_the_hint_to_scroll(root, new_page, width):
+    page = new_page(
+        (root / "new" / "report.html").as_uri(), viewport={"width": width, "height": 900}
+    )
+    page.locator("details").evaluate_all(UNFOLD)
+    page.wait_for_function(
+        """() => {
+          const tables = [...document.querySelectorAll(".wide:not(.answer *)")];
+          const overflows = table => table.scrollWidth > table.clientWidth;
+          const hasHint = table => getComputedStyle(table, "::before").fontSize != "0px";
+          return tables.some(overflows) && tables.every(each => hasHint(each) == overflows(each));
+        }"""
+    )
+
+
 def test_two_ticked_runs_are_compared(root, new_page, assert_usable, monkeypatch):
     page = new_page((root / "index.html").as_uri(), offline=True)
     for box in page.get_by_role("checkbox").all():
