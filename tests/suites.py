@@ -153,6 +153,12 @@ def pytest_configure(config):
         loopback_only.install()
 
 
+def pytest_report_header(config):
+    if config.getoption("suite") or config.getoption("part") or config.getoption("file_or_dir"):
+        return None
+    return "suite: all, including slow tests on database servers; --suite=default is much shorter"
+
+
 def pytest_ignore_collect(collection_path, config):
     """Saves the import of files that have no test with the necessary marker."""
     if not collection_path.match("test_*.py"):
