@@ -60,6 +60,9 @@ def inspect_locustfile(
             processes.stop([mark])
             child.wait()
         if not answer_path.exists():
+            # Locust's log would say so too, but after any warnings of its libraries.
+            if "," not in str(path) and not path.exists():
+                raise UsageError(f"The locustfile {path} does not exist. Check its path.")
             raise UsageError(f"Locust cannot run {path}:\n{processes.tail(log_path)}")
         inspection: Inspection = msgspec.json.decode(answer_path.read_bytes(), type=Inspection)
     if isinstance(inspection, Unusable):

@@ -223,7 +223,7 @@ def _conditions(
     if is_attached and Code.CONTENTION_UNKNOWN in codes and is_on_this_machine(manifest.leader_url):
         yield Caution(
             "The cluster is on this machine, so unmeasured CPU contention may add latency.",
-            "Run quorumeter on another machine.",
+            "To rule that out, measure a cluster on another machine.",
         )
     has_quorum = any(configuration.k for configuration in configurations)
     if has_quorum and not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):

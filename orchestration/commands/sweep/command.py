@@ -112,6 +112,8 @@ def _announcement(scenario: Scenario, done: Collection[PlannedTrial] = ()) -> st
     text = announcement(trials, expected_duration_s(scenario, done))
     if changes := quorum_commands(scenario, done):
         text += f" This assumes {exact(QUORUM_COMMAND_S)} s for each of {changes} changes of k."
+    if scenario.total_requests and scenario.cluster.delay_ms is None:
+        text += " The cluster's own link delays add to that."
     return text
 
 

@@ -118,6 +118,7 @@ def test_a_sweep_without_a_baseline_is_not_called_valid(
 def test_unknown_contention_of_a_local_target_is_a_warning(make_run, url, machine, is_warned):
     run = make_run(simulated.sweep([0, 3], machine=machine), engine="attached", leader_url=url)
     assert ("CPU contention" in shown(run)) is is_warned
+    assert "Run quorumeter on another machine" not in shown(run), "it could not reach the cluster"
 
 
 def test_a_long_send_delay_in_a_stored_ok_trial_is_pointed_out(make_run):
