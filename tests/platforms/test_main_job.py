@@ -65,7 +65,7 @@ def test_a_sweep_ends_with_a_whole_report(system, quorumeter, tmp_path):
 
 def test_a_cluster_stays_until_it_is_ended(quorumeter):
     """`up` leaves its nodes running, which other commands find, and `down` ends each of them."""
-    assert "Stop it with: quorumeter down" in quorumeter("up", "--followers", "2")
+    assert "Stop it with `quorumeter down`." in quorumeter("up", "--followers", "2")
     assert len(re.findall(r"\bfollower ", quorumeter("status"))) == 2
     assert quorumeter("parity").split().count("match") == 2
     assert "Ended 3 of 3 nodes." in quorumeter("down")

@@ -37,10 +37,12 @@ def print_overview(nodes: NodeTable) -> None:
 
 def print_candidates(console: Console, nodes: NodeTable) -> None:
     """Print the table of ``failover``, in which the nodes' positions can be compared."""
-    table = Table(box=None, pad_edge=False, header_style="bold")
+    # With single spaces and one word per line of a heading, a local cluster fits 80 columns.
+    table = Table(box=None, pad_edge=False, padding=(0, 1, 0, 0), header_style="bold")
     for index, heading in enumerate(nodes.headings):
         is_numeric = all(row[index].isdecimal() for row in nodes.rows if row[index])
-        table.add_column(heading, justify="right" if is_numeric else "left", no_wrap=True)
+        words = heading.replace(" ", "\n") if console.file.isatty() else heading
+        table.add_column(words, justify="right" if is_numeric else "left", no_wrap=True)
     for name, *cells in nodes.rows:
         table.add_row(
             Text(name, style="bold" if name == nodes.candidate else ""),

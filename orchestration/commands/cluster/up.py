@@ -130,7 +130,7 @@ def _announce(background: Background, engine: Engine, k: int | None, *, is_json:
         print_line(f"{label.capitalize():{width}} {separator.join(texts)}")
     if engine.quorum_is_of == "client" and k is not None:
         print_line(f"Each client chooses its write quorum. A failover assumes k={k}.")
-    print_line("The cluster is running in the background. Stop it with: quorumeter down")
+    print_line("The cluster is running in the background. Stop it with `quorumeter down`.")
 
 
 def node(action: str, name: str) -> int:

@@ -85,3 +85,16 @@ def test_only_the_owners_of_the_rule_leave_line_breaks_to_the_terminal():
         "system/messages.py",
         "commands/web/command.py",  # a URL
     }
+
+
+@needs_pty
+def test_table_of_failover_fits_80_columns_with_whole_urls():
+    headings = ["node", "url", "role", "epoch", "log epoch", "position", "newest", "gaps"]
+    row = ["follower1", "http://127.0.0.1:8101", "unreachable", "1", "1", "12345", "12345", "0"]
+    program = (
+        "from orchestration.commands.cluster.output import *; "
+        f"print_candidates(make_console(), NodeTable(headings={headings}, rows=[{row}]))"
+    )
+    lines = left_on_screen(written_by("-c", program))
+    assert max(map(len, lines)) <= 80
+    assert lines[-1].split() == row
