@@ -143,9 +143,7 @@ def test_class_watches_what_the_teacher_does_in_locusts_tab(tool, new_page):
         expect(student.get_by_role("button")).to_have_count(0)
         teacher.get_by_role("button", name="Edit").click()
         expect(teacher.locator("[name=rate]")).to_have_value("50")
-        expect(teacher.locator("[name=userCount]")).to_be_hidden()
-        teacher.locator("[name=rate]").fill("0")
-        expect(teacher.locator("[name=userCount]")).to_be_visible()
+        expect(teacher.locator("[name=writeQuorum]")).to_have_value("2")
 
 
 @pytest.mark.parametrize("width", [1280, 390])

@@ -1,5 +1,6 @@
 """Runs `quorumeter web`, and talks to its web UI."""
 
+import csv
 from contextlib import contextmanager
 
 import httpx
@@ -37,6 +38,20 @@ class Web(httpx.Client):
     def await_writes(self):
         known = len(self.shown()["seconds"])
         self.until(lambda state: any(row[4] for row in state["seconds"][known:]))
+
+
+def table(locust, kind="requests"):
+    """Locust's rows by name. Unlike /stats/requests, the downloads are not cached."""
+    rows = csv.DictReader(locust.get(f"/stats/{kind}/csv").text.splitlines())
+    return {row["Name"]: row for row in rows if row["Name"] != "Aggregated"}
+
+
+def await_row(locust, name, more_than=0):
+    def find():
+        rows = table(locust)
+        return name in rows and int(rows[name]["Request Count"]) > more_than and rows
+
+    return wait_until(find, f"{name} has more than {more_than} requests", 40)
 
 
 @contextmanager

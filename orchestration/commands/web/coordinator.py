@@ -18,7 +18,7 @@ from orchestration.engines.interface.replica_check import Parity
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
-from orchestration.load.contract.live import Click, Offered, Second, Steering
+from orchestration.load.contract.live import Click, CurrentQuorum, Offered, Second, Steering
 from orchestration.report.media import render_template
 from orchestration.system.files import replace_file
 from orchestration.text import plural
@@ -62,6 +62,7 @@ class PageCoordinator:
         self._problem = self._ignored = ""
         self._current_click: Click | None = None
         self._has_unchecked_writes = False
+        self._reported_k: int | None = None
         page = render_template(
             "cluster",
             name=engine.title,
@@ -102,11 +103,18 @@ class PageCoordinator:
                 else:
                     self._model.observe(self._model.view, message, at_s)
 
+    def report_new_quorum(self) -> None:
+        """Tell Locust the cluster's first k, or one that a command or a failover has set."""
+        k = self._model.view.k
+        if self._engine.quorum_is_of == "cluster" and k != self._reported_k:
+            self._report_quorum(k)
+
     def carry_out_next(self) -> None:
         """Carry out a click if one comes soon, and keep the load on the leader."""
         try:
             if self._model.view.load_url not in {"", self._target}:
                 self._steer()
+            self.report_new_quorum()
             # Locust's own button also stops the load.
             is_due = self._has_unchecked_writes and not self._model.offered.is_on
             click = COMPARE if is_due and self.clicks.empty() else self.clicks.get(timeout=POLL_S)
@@ -142,11 +150,26 @@ class PageCoordinator:
         if click.action == "load":
             self._steer(self._model.load_of(click.value))
             return
-        if failover := self._controller.act(click):
+        if click.action == "k":
+            self._set_quorum(click)
+        elif failover := self._controller.act(click):
             with self._updating_state() as at_s:
                 self._model.add_failover(failover, at_s)
-        if click.action == "k" and self._engine.quorum_is_of == "client":
-            self._steer(k=int(click.value))
+
+    def _set_quorum(self, click: Click) -> None:
+        k = int(click.value)
+        if self._engine.quorum_is_of == "client":
+            self._controller.act(click)
+            self._steer(k=k)
+            return
+        requested_s = time.monotonic()
+        try:
+            self._controller.act(click)
+        except ClusterError:
+            self._poll()  # a k whose change has timed out may be in force
+            self._report_quorum(self._model.view.k, age_s=time.monotonic() - requested_s)
+            raise
+        self._report_quorum(k, age_s=time.monotonic() - requested_s)
 
     def _compare(self) -> None:
         """Compare the replicas. They differ while writes are on their way, so the load pauses."""
@@ -174,6 +197,11 @@ class PageCoordinator:
         rate_per_s, users = (None, None) if load is None else (load.rate_per_s, load.users)
         steering = Steering(self.address_of(self._target), rate_per_s, k, users)
         self._locust.post(live.STEER_PATH, content=msgspec.json.encode(steering)).raise_for_status()
+
+    def _report_quorum(self, k: int, age_s: float = 0.0) -> None:
+        content = msgspec.json.encode(CurrentQuorum(k, age_s))
+        self._locust.post(live.QUORUM_PATH, content=content).raise_for_status()
+        self._reported_k = k
 
     def _poll(self) -> None:
         with self._polling:

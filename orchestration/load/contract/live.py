@@ -1,13 +1,15 @@
 """What ``quorumeter web`` and its Locust exchange for the live page.
 
-The command writes the page and its state into Locust's folder, and posts each `Steering`. Locust
-serves these files, and prints each `Click`, `Second` and `Offered` as a line of JSON.
+The command writes the page and its state into Locust's folder, and posts each `Steering` and
+`CurrentQuorum`. Locust serves these files, and prints each `Click`, `Second` and `Offered` as a
+line of JSON.
 """
 
 import msgspec
 
 PAGE_PATH = "/cluster/"
 STEER_PATH = "/cluster/steer"
+QUORUM_PATH = "/cluster/quorum"
 PAGE_FILE, STATE_FILE = "cluster.html", "state.json"
 # Only `quorumeter web` may change the load, since Locust sends the cluster's token to `leader_url`.
 KEY_VARIABLE = "QUORUMETER_WEB_KEY"
@@ -28,6 +30,13 @@ class Steering(msgspec.Struct, frozen=True):
     rate_per_s: float | None = None
     write_quorum: int | None = None
     users: int | None = None
+
+
+class CurrentQuorum(msgspec.Struct, frozen=True):
+    """The cluster's k, for the names of Locust's rows. It was requested `age_s` seconds ago."""
+
+    k: int
+    age_s: float = 0.0
 
 
 class Click(msgspec.Struct, frozen=True, tag=True):

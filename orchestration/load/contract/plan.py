@@ -122,7 +122,7 @@ class LoadPlan(LoadSettings):
     write_quorum: int | None = _setting(
         None,
         "--write-quorum",
-        "The k to set on the leader at the start; leave empty to keep the current one",
+        "The k to set on the leader; leave empty to keep the current one",
         _TIME,
         parse=_parse_quorum,
         low=0,

@@ -188,6 +188,11 @@ class WireProtocol(ABC):
         """
         del write_quorum
 
+    def leader_quorum(self, ask: Callable[[Any], Any]) -> int | None:
+        """The leader's write quorum, if `prepare` sets it there; otherwise None."""
+        del ask
+        return None
+
     @abstractmethod
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
         """The targets of the nodes that the leader replicates to."""

@@ -74,6 +74,10 @@ class KvProtocol(HttpProtocol):
                     raise ValueError(error.detail) from error
                 raise
 
+    def leader_quorum(self, ask: Callable[[Any], Any]) -> int | None:
+        k: int | None = ask(Call("/admin/quorum")).get("write_quorum")
+        return k
+
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
         # Not /admin/replica-status, for which every follower would dump its data.
         return list(ask(Call("/admin/links")).get("links", ()))

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from locust.web import WebUI
 
     from orchestration.load.contract.results import TimelineRow
+    from orchestration.load.integration.quorum_rows import QuorumRows
     from orchestration.load.measuring.recorder import Ended
 
 IS_WANTED = live.KEY_VARIABLE in os.environ
@@ -54,12 +55,12 @@ READ_ONLY = (
 Answer = tuple[HTTPStatus, bytes, dict[str, str]]
 
 
-def serve(web_ui: WebUI, steer: Callable[[live.Steering], None]) -> None:
+def serve(web_ui: WebUI, steer: Callable[[live.Steering], None], rows: QuorumRows) -> None:
     """Adds the page to Locust's web UI, if ``quorumeter web`` has started this process."""
     if not IS_WANTED:
         return
     app: Any = web_ui.app
-    app.wsgi_app = ClusterPage(app.wsgi_app, web_ui.host, steer)
+    app.wsgi_app = ClusterPage(app.wsgi_app, web_ui.host, steer, rows)
     tabs: Any = web_ui.template_args.setdefault("extended_tabs", [])
     tabs.append({"title": "Cluster", "key": "cluster"})
     tab = Path(__file__).with_name("tab.html").read_text(encoding="utf-8")
@@ -76,8 +77,10 @@ def serve(web_ui: WebUI, steer: Callable[[live.Steering], None]) -> None:
 class ClusterPage:
     """A WSGI application around Locust's own."""
 
-    def __init__(self, locust: Any, host: str, steer: Callable[[live.Steering], None]) -> None:
-        self._locust, self._steer = locust, steer
+    def __init__(
+        self, locust: Any, host: str, steer: Callable[[live.Steering], None], rows: QuorumRows
+    ) -> None:
+        self._locust, self._steer, self._rows = locust, steer, rows
         self._names = own_names(host)
         self._secret = os.environ.get(live.SECRET_VARIABLE, "")
 
@@ -103,12 +106,14 @@ class ClusterPage:
         if method == "GET" and (f"{path}/" == live.PAGE_PATH or (path == "/" and not may_act)):
             # Viewers type the address by hand.
             query = f"?{urlencode(request.args)}" if request.args else ""
-            return HTTPStatus.SEE_OTHER, b"", {"Location": f"{live.PAGE_PATH}{query}"}
+            # Addresses are relative, because a reverse proxy may add a prefix.
+            return HTTPStatus.SEE_OTHER, b"", {"Location": f".{live.PAGE_PATH}{query}"}
         if method == "GET" and path in FILES:
             if self._secret and _is_same(request.args.get("secret"), self._secret):
                 # The redirect takes the secret out of the address bar, which a class may see.
                 set_cookie = f"{cookie}={self._secret}; Path=/; HttpOnly; SameSite=Lax"
-                return HTTPStatus.SEE_OTHER, b"", {"Location": path, "Set-Cookie": set_cookie}
+                location = f"./{path.removeprefix(live.PAGE_PATH)}"
+                return HTTPStatus.SEE_OTHER, b"", {"Location": location, "Set-Cookie": set_cookie}
             file, content_type = FILES[path]
             return (
                 HTTPStatus.OK,
@@ -116,8 +121,13 @@ class ClusterPage:
                 {"Content-Type": content_type, "May-Act": f"{may_act:d}"},
             )
         key = request.headers.get("Authorization")
-        if path == live.STEER_PATH and _is_same(key, os.environ[live.KEY_VARIABLE]):
+        is_from_command = _is_same(key, os.environ[live.KEY_VARIABLE])
+        if is_from_command and path == live.STEER_PATH:
             self._steer(msgspec.json.decode(request.get_data(), type=live.Steering))
+        elif is_from_command and path == live.QUORUM_PATH:
+            current = msgspec.json.decode(request.get_data(), type=live.CurrentQuorum)
+            self._rows.is_reported = True
+            self._rows.set_quorum(current.k, current.age_s)
         elif may_act and (method, path) == ("POST", f"{live.PAGE_PATH}click"):
             send(msgspec.json.decode(request.stream.read(MAX_BODY_BYTES), type=live.Click))
         else:

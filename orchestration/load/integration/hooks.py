@@ -7,6 +7,7 @@ from __future__ import annotations
 import logging
 import os
 import sys
+import time
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -41,12 +42,14 @@ from orchestration.load.integration.coordination import (
     Coordinator,
 )
 from orchestration.load.integration.locust_stats import (
+    SecondByQuorum,
     fire_request_events,
     has_listeners,
     update_locust_stats,
 )
 from orchestration.load.integration.options import FORM_FIELDS, OLD_WORDS, add_options, plan_from
 from orchestration.load.integration.process import prepare_process
+from orchestration.load.integration.quorum_rows import QuorumRows
 from orchestration.load.integration.source_lines import location
 from orchestration.load.integration.web_guard import (
     hidden_fields,
@@ -92,16 +95,19 @@ class _State:
         nodes: the addresses of the leader and, if the engine reports them, of its followers.
         is_finding_leader: whether `_follow_leader` is running.
         has_listeners: whether a user's program listens to Locust's `request` event.
+        can_set_quorum: whether the web form can change k while the current test runs.
         listener_calls: greenlets that fire this event.
         origin: scheme, host and port of the store that was named at the start. Only this store and
             its followers get the cluster's token, since the web form can name any server.
     """
 
     coordinator: Coordinator
+    rows: QuorumRows
     run: Run | None = None
     nodes: tuple[str, ...] = ()
     is_finding_leader: bool = False
     has_listeners: bool = False
+    can_set_quorum: bool = False
     listener_calls: Group = field(default_factory=Group)
     origin: str | None = None
 
@@ -142,7 +148,8 @@ def current_run(environment: Environment) -> Run | None:
 def _state(environment: Environment) -> _State:
     state = getattr(environment, "quorumeter", None)
     if not isinstance(state, _State):
-        state = _State(Coordinator(environment, partial(_submit_result, environment)))
+        coordinator = Coordinator(environment, partial(_submit_result, environment))
+        state = _State(coordinator, QuorumRows(environment))
         environment.quorumeter = state  # type: ignore[attr-defined]
     return state
 
@@ -162,11 +169,14 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
         _let_users_select_closed_loop(options)
     _state(environment).origin = origin_of(environment.host)
     if web_ui is not None and web_ui.app is not None:
-        cluster_page.serve(web_ui, partial(_steer, environment))
+        cluster_page.serve(web_ui, partial(_steer, environment), _state(environment).rows)
         check = partial(_check_request, environment, web_ui)
         web_ui.app.before_request(check)
         web_ui.app.context_processor(partial(_fill_form, environment, web_ui))
         _lay_out_form(web_ui.app)
+        describe = web_ui.auth_required_if_enabled(lambda: _describe_running_load(environment))
+        base_path = getattr(options, "web_base_path", "").rstrip("/")
+        web_ui.app.add_url_rule(f"{base_path}/running-load", "running_load", describe)
         if len(environment.user_classes) > 1 and environment.shape_class is None:
             web_ui.userclass_picker_is_active = True
     elif options is not None:
@@ -215,13 +225,34 @@ def _lay_out_form(app: Flask) -> None:
     """Groups the options in Locust's web form, in the order of `add_options`."""
     app.jinja_env.policies["json.dumps_kwargs"] = {"sort_keys": False}
     style = Path(__file__).with_name("form.css").read_text(encoding="utf-8")
+    script = Path(__file__).with_name("form.js").read_text(encoding="utf-8")
+    additions = f'<style>{style}</style><script type="module">{script}</script>'
 
     @app.after_request
-    def add_style(response: Response) -> Response:
+    def add_to_page(response: Response) -> Response:
         if request.endpoint == "locust.index":
             page = response.get_data(as_text=True)
-            response.set_data(page.replace("</head>", f"<style>{style}</style></head>", 1))
+            response.set_data(page.replace("</head>", f"{additions}</head>", 1))
         return response
+
+
+def _describe_running_load(environment: Environment) -> dict[str, Any]:
+    """Tells form.js which fields to offer under Edit, and their current values."""
+    state = _state(environment)
+    plan = _running_plan(environment)
+    values: dict[str, object] = {}
+    if plan.is_open_loop:
+        values["rate"] = plan.rate_per_s
+    if state.can_set_quorum:
+        values["write_quorum"] = state.rows.k
+    fixed = sorted(FORM_FIELDS - values.keys())
+    return {"values": values, "fixed": fixed, "has_users": not plan.is_open_loop}
+
+
+def _running_plan(environment: Environment) -> LoadPlan:
+    """A master has no run of its own, but its workers follow its options."""
+    run = _state(environment).run
+    return plan_from(vars(environment.parsed_options)) if run is None else run.plan
 
 
 def _check_request(environment: Environment, web_ui: WebUI) -> Any:
@@ -258,6 +289,8 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
     options = vars(environment.parsed_options or object())
     sent = renamed.settings(request.form.to_dict(flat=False), renamed.LOAD_SETTINGS)
     request.form = ImmutableMultiDict(sent)  # Locust reads the current names
+    runner = environment.runner
+    is_edit = runner is not None and runner.state in {STATE_SPAWNING, STATE_RUNNING}
     try:
         shown = FORM_FIELDS | ui_extra_args_dict().keys()
         if hidden := hidden_fields(request.form, options, shown):
@@ -268,10 +301,17 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
         plan, host = _checked_plan(environment, values, host)
         if _is_rejected_by_locust():
             return None  # before the next step sets k
-        _prepared_client(environment, plan, host).close()
-        if environment.runner and environment.runner.state in {STATE_SPAWNING, STATE_RUNNING}:
-            _warn_of_ignored_changes(plan_from(options), plan, is_new_host=host != environment.host)
+        requested_s = time.monotonic()
+        try:
+            _prepared_client(environment, plan, host).close()
+        finally:  # a k whose change has timed out may be in force
+            if is_edit and plan.write_quorum is not None:
+                _follow_quorum(environment, requested_s)
+        if is_edit:
+            _warn_of_ignored_changes(environment, plan, host)
     except _REFUSALS as error:
+        if is_edit:  # Locust closes that dialog without showing the message
+            logger.warning("The change under Edit failed. %s", _reason(error))
         return jsonify({"success": False, "message": _reason(error), "host": environment.host})
     return None
 
@@ -287,16 +327,32 @@ def _is_rejected_by_locust() -> bool:
     return False
 
 
-def _warn_of_ignored_changes(old: LoadPlan, new: LoadPlan, *, is_new_host: bool) -> None:
+def _follow_quorum(environment: Environment, requested_s: float) -> None:
+    """Asks the leader which k is in force after the form has tried to change it."""
+    state = _state(environment)
+    host = environment.host
+    if not state.can_set_quorum or host is None:
+        return
+    engine = getattr(environment.parsed_options, "engine", DEFAULT_ENGINE)
+    client = _client_opener(environment)(engine, host, _token_for(environment, host))
+    with suppress(DriverError), closing(client):
+        k = client.leader_quorum()
+        if k is not None:
+            state.rows.set_quorum(k, age_s=time.monotonic() - requested_s)
+
+
+def _warn_of_ignored_changes(environment: Environment, new: LoadPlan, host: str) -> None:
+    old = plan_from(vars(environment.parsed_options))
     changed = {option for option, _ in new.options.items() - old.options.items()}
     if old.is_open_loop and new.is_open_loop:
         changed.discard("--rate")
-    if is_new_host:
+    if host != environment.host:
         changed.add("--host")
+    elif _state(environment).can_set_quorum:
+        changed.discard("--write-quorum")
     if changed:
         logger.warning(
-            "The running load keeps its %s until you stop it and start it again. Only a write "
-            "quorum that is a setting of the server changes at once.",
+            "The running load keeps its %s until you stop it and start it again.",
             series(sorted(changed), "and"),
         )
 
@@ -339,6 +395,7 @@ def _on_test_start(environment: Environment, **_: object) -> None:
             client = opened.enter_context(closing(_prepared_client(environment, plan, host)))
             if not is_worker:
                 _prepare_records(environment, plan, client)
+                _note_first_quorum(environment, plan, client)
                 state.coordinator.assign_shares()
             if share := state.coordinator.share:
                 state.nodes = (host,)
@@ -350,16 +407,36 @@ def _on_test_start(environment: Environment, **_: object) -> None:
         state.coordinator.abort(_reason(error))
 
 
+def _note_first_quorum(environment: Environment, plan: LoadPlan, client: Client) -> None:
+    """Finds the k of a new test, so that the first rows can name it if the web UI changes it."""
+    if environment.web_ui is None:
+        return
+    state = _state(environment)
+    k = None
+    with suppress(DriverError):  # the load needs no token, but this request may
+        k = client.leader_quorum()
+    state.can_set_quorum = k is not None
+    if state.can_set_quorum:
+        state.rows.k = k
+    elif not state.rows.is_reported:  # the clients send k with each write
+        state.rows.k = plan.write_quorum
+
+
 def _new_run(environment: Environment, plan: LoadPlan, share: Share, client: Client) -> Run:
     state = _state(environment)
+    by_quorum = SecondByQuorum(environment, state.rows)
 
     def find_listener() -> OnRequests | None:
         state.has_listeners = has_listeners(environment)
-        notify = partial(state.listener_calls.spawn, fire_request_events, environment)
-        return (lambda ended: notify([*ended])) if state.has_listeners else None
+        if state.has_listeners:
+            notify = partial(state.listener_calls.spawn, fire_request_events, environment)
+            return lambda ended: notify([*ended])
+        return by_quorum.take if state.rows.is_tracking else None
 
     def on_second(row: TimelineRow, ended: Mapping[str, Ended]) -> None:
-        if not state.has_listeners:
+        if state.rows.is_tracking:
+            by_quorum.update_locust_stats()
+        elif not state.has_listeners:
             update_locust_stats(environment, ended)
         state.coordinator.send_second(share, row)
         if cluster_page.IS_WANTED:
@@ -405,6 +482,8 @@ def _steer(environment: Environment, steering: Steering) -> None:
         has_k = steering.write_quorum in {None, run.plan.write_quorum}
         if not (is_wanted and has_k and (run.target, run.plan.rate_per_s) == (url, options.rate)):
             runner.stop()
+        if is_wanted and not has_k:
+            state.rows.continue_in_next_test()
     if is_wanted and state.run is None:
         users = 1 if options.rate else options.num_users or 1
         runner.start(users, spawn_rate=users)

@@ -10,12 +10,16 @@ Locust's `request` event is fired only if a user's program listens to it.
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from locust.runners import Runner
 from locust.stats import StatsEntry, StatsError, bucket_response_time
 
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.drivers.base import DriverError
+from orchestration.load.integration.quorum_rows import REQUEST_START_NS
+from orchestration.load.measuring.recorder import Ended, storable_name
 from orchestration.load.sending.client import NS_PER_MS
 
 if TYPE_CHECKING:
@@ -24,8 +28,7 @@ if TYPE_CHECKING:
     from locust.env import Environment
     from locust.stats import RequestStats
 
-    from orchestration.load.contract.histogram import LatencyCounts
-    from orchestration.load.measuring.recorder import Ended
+    from orchestration.load.integration.quorum_rows import QuorumRows
     from orchestration.load.sending.client import Exchange
 
 
@@ -50,6 +53,7 @@ def fire_request_events(environment: Environment, exchanges: Iterable[Exchange])
     """Fires an event for each request; its `context` is for listeners of earlier versions."""
     for exchange in exchanges:
         request_type, name = _columns(environment, exchange.request.operation)
+        REQUEST_START_NS.set(exchange.intended_ns)
         environment.events.request.fire(
             request_type=request_type,
             name=name,
@@ -62,17 +66,46 @@ def fire_request_events(environment: Environment, exchanges: Iterable[Exchange])
 
 def update_locust_stats(environment: Environment, ended: Mapping[str, Ended]) -> None:
     """Adds one second's requests to Locust's statistics."""
-    stats = environment.stats
     for operation, part in ended.items():
         request_type, name = _columns(environment, operation)
-        if part.response.total:
-            _add(stats, request_type, name, part.response)
-        for (code, is_definite), failed in part.errors.items():
-            error = DriverError(code, definite=is_definite)
-            _add(stats, request_type, name, failed, failures=failed.total - 1)
-            stats.log_error(request_type, name, error)  # counts one of these failures
-            key = StatsError.create_key(request_type, name, error)
-            stats.errors[key].occurrences += failed.total - 1
+        _add_to_row(environment.stats, request_type, name, part)
+
+
+class SecondByQuorum:
+    """One second's requests by operation and k, for a test in which k may change."""
+
+    def __init__(self, environment: Environment, rows: QuorumRows) -> None:
+        self._environment, self._rows = environment, rows
+        self._ended = defaultdict[tuple[str, int | None], Ended](Ended)
+
+    def take(self, exchanges: Iterable[Exchange]) -> None:
+        for exchange in exchanges:
+            k = self._rows.quorum_at(exchange.intended_ns)
+            part = self._ended[exchange.request.operation, k]
+            response_ns = exchange.end_ns - exchange.intended_ns
+            if exchange.error is None:
+                part.response.add(response_ns)
+            else:
+                kind = exchange.error, getattr(exchange.outcome, "definite", False)
+                part.errors.setdefault(kind, LatencyCounts()).add(response_ns)
+
+    def update_locust_stats(self) -> None:
+        """Adds the requests since the last call to Locust's statistics."""
+        for (operation, k), part in self._ended.items():
+            request_type, name = _columns(self._environment, storable_name(operation))
+            _add_to_row(self._environment.stats, request_type, self._rows.row_name(name, k), part)
+        self._ended.clear()
+
+
+def _add_to_row(stats: RequestStats, request_type: str, name: str, part: Ended) -> None:
+    if part.response.total:
+        _add(stats, request_type, name, part.response)
+    for (code, is_definite), failed in part.errors.items():
+        error = DriverError(code, definite=is_definite)
+        _add(stats, request_type, name, failed, failures=failed.total - 1)
+        stats.log_error(request_type, name, error)  # counts one of these failures
+        key = StatsError.create_key(request_type, name, error)
+        stats.errors[key].occurrences += failed.total - 1
 
 
 def _add(

@@ -24,6 +24,7 @@ from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordinator
 from orchestration.load.integration.new_users import NewUsers
 from orchestration.load.integration.options import plan_from
+from orchestration.load.integration.quorum_rows import QuorumRows
 from orchestration.load.integration.request_logger import RequestLogger
 from orchestration.load.integration.source_lines import describe, location
 from orchestration.load.integration.task_hooks import EvenDispatcher, ScheduledUsers
@@ -90,7 +91,7 @@ class ObserverHooks:
         if not self._coordinator.is_worker and plan_from(self._settings).schedules_tasks:
             environment.dispatcher_class = EvenDispatcher
         if web_ui is not None:
-            cluster_page.serve(web_ui, self._steer)
+            cluster_page.serve(web_ui, self._steer, QuorumRows(environment))
         if origin_ns := os.environ.pop(ORIGIN_VARIABLE, ""):
             folder = Path(self._settings["results_dir"])
             self._logger = RequestLogger(folder, int(origin_ns), self._environment.runner.quit)

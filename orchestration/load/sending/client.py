@@ -298,6 +298,10 @@ class Client(ABC):
     def prepare(self, write_quorum: int | None) -> None:
         """As `WireProtocol.prepare`; raises a DriverError if the target is unreachable."""
 
+    def leader_quorum(self) -> int | None:
+        """As `WireProtocol.leader_quorum`."""
+        return None
+
     @abstractmethod
     def followers(self) -> list[str]:
         """The targets of the nodes that the leader replicates to."""

@@ -91,6 +91,9 @@ class SocketClient(Client):
         self._leader.protocol.prepare(self.ask, write_quorum)
         self._write_quorum = write_quorum
 
+    def leader_quorum(self) -> int | None:
+        return self._leader.protocol.leader_quorum(self.ask)
+
     def followers(self) -> list[str]:
         return self._leader.protocol.followers(self.ask)
 

@@ -49,7 +49,7 @@ class Answer(BaseHTTPRequestHandler):
     def answer(self):
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         self.server.heard.append((self.path, self.headers.get("Authorization")))
-        body = b'{"role": "leader", "epoch": 1, "seq": 1, "follower_acks": 0}'
+        body = b'{"role": "leader", "epoch": 1, "seq": 1, "follower_acks": 0, "write_quorum": 0}'
         is_refused = self.server.error and self.path.startswith("/kv/")
         if is_refused:
             body = json.dumps({"error": self.server.error}).encode()
@@ -176,7 +176,8 @@ def test_form_warns_of_changes_that_a_running_load_ignores(tmp_path, store, stra
     with web_ui(tmp_path, store) as url:
         assert start(url, duration="0", write_quorum="0").json()["success"]
         wait_for(lambda: store.hears("/kv/"))
-        start(url, duration="0", write_quorum="1", rate="30", record_count="5", host=stranger.url)
+        start(url, duration="0", write_quorum="1", rate="30")  # it takes these two
+        start(url, duration="0", write_quorum="2", rate="30", record_count="5", host=stranger.url)
     log = (tmp_path / "locust.log").read_text(encoding="utf-8")
     assert log.count("The running load keeps") == 1
     assert "keeps its --host, --record-count and --write-quorum " in log

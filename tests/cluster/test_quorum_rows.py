@@ -1,0 +1,154 @@
+"""Locust's statistics have a row for each k, once k has changed during a test."""
+
+import json
+from types import SimpleNamespace
+
+import httpx
+import pytest
+
+from tests.cluster.background import tool
+from tests.cluster.nodes import ROOT, wait_until
+from tests.cluster.web import await_row, playing, table
+from tests.orchestration.load.web_form import FORM, web_ui
+
+__all__ = ["tool"]
+NAME = "key-value store"
+DELAY_MS = 300
+LISTENING_SCENARIO = """
+from locust import events
+from orchestration.load.user import KvUser
+
+class Writer(KvUser):
+    def next_request(self):
+        return self.write()
+
+@events.request.add_listener
+def note(name, **_):
+    with open("heard", "a") as file:
+        print(name, file=file)
+"""
+
+
+def submit(locust, **fields):
+    """Sends the form, which starts a test or edits the running one."""
+    answer = locust.post("/swarm", data=FORM | {"duration": "0"} | fields).json()
+    assert answer["success"], answer
+
+
+def test_each_k_gets_a_row_from_edit_a_click_or_another_program(tool):
+    with playing(tool, "--delay", f"1,{DELAY_MS}") as web:
+        submit(web)
+        assert await_row(web, NAME).keys() == {NAME}
+        submit(web, write_quorum="2")
+        await_row(web, f"{NAME} (k=2)")
+        web.click("k", "0")
+        rows = await_row(web, f"{NAME} (k=0)")
+        assert rows.keys() == {f"{NAME} (k={k})" for k in (0, 1, 2)}
+        assert float(rows[f"{NAME} (k=2)"]["50%"]) >= DELAY_MS
+        report = web.get("/stats/report?download=1").text
+        assert all(name in report for name in rows)
+        assert "running load keeps" not in web.get("/logs").text
+
+        leader_url = json.loads(tool.run("status", "--json").stdout)["leader_url"]
+        web.post(f"{leader_url}/admin/quorum", json={"write_quorum": 1}).raise_for_status()
+        first = f"{NAME} (k=1)"
+        assert await_row(web, first, int(rows[first]["Request Count"])).keys() == rows.keys()
+
+
+@pytest.mark.parametrize("way", ["Edit", "click"])
+def test_higher_k_that_times_out_gets_the_failures(tool, way):
+    """The higher k is in force at once, although the frozen follower cannot confirm it."""
+    with playing(tool, "--followers", "2", "--delay", "0") as web:
+        submit(web)
+        await_row(web, NAME)
+        web.click("freeze", "follower2", then="one more follower")
+        if way == "Edit":
+            assert not web.post("/swarm", data=FORM | {"write_quorum": "2"}).json()["success"]
+        else:
+            web.click("k", "2")
+        # These include the writes of the 5 s for which the change was waiting.
+        rows = await_row(web, f"{NAME} (k=2)", more_than=20)
+    assert int(rows[f"{NAME} (k=1)"]["Failure Count"]) < 20
+
+
+def test_refused_k_is_logged_and_renames_no_row(tool):
+    with playing(tool, "--followers", "1") as web:
+        submit(web)
+        await_row(web, NAME)
+        assert not web.post("/swarm", data=FORM | {"write_quorum": "9"}).json()["success"]
+        assert "The change under Edit failed." in web.get("/logs").text
+        assert table(web).keys() == {NAME}
+
+
+def test_reset_drops_the_earlier_rows_and_a_new_test_has_plain_names(tool):
+    with playing(tool, "--followers", "1", "--delay", "0") as web:
+        submit(web)
+        await_row(web, NAME)
+        web.click("k", "0")
+        await_row(web, f"{NAME} (k=0)", more_than=40)
+        web.post("/stats/reset")
+        assert await_row(web, f"{NAME} (k=0)").keys() == {f"{NAME} (k=0)"}
+
+        web.post("/stop")
+        submit(web, write_quorum="1")
+        await_row(web, NAME)
+        web.post("/stop")
+        web.click("k", "0", then="any follower")
+        web.until(lambda state: not state["pending"])
+        assert table(web).keys() == {NAME}  # the test had ended before this change
+
+
+@pytest.mark.parametrize("way", ["one process", "workers", "listener"])
+def test_blocked_writes_stay_with_their_k_in_plain_locust(make_cluster, tmp_path, way):
+    """Writes at k=2 fail or wait for a paused follower, until k=1 releases them."""
+    cluster = make_cluster(2, 2, REQUEST_TIMEOUT="3")
+    cluster.wait_connected()
+    options, scenario = (), None
+    if way == "workers":
+        options = "--processes", "2"
+    elif way == "listener":
+        (scenario := tmp_path / "listening.py").write_text(LISTENING_SCENARIO)
+    store = SimpleNamespace(url=cluster.leader.url)
+    with (
+        web_ui(tmp_path, store, *options, locustfile=scenario) as url,
+        httpx.Client(base_url=url, trust_env=False, timeout=30) as locust,
+    ):
+        if way == "workers":
+            wait_until(lambda: locust.get("/worker-count").json()["worker_count"] == 2, "2 workers")
+        submit(locust, user_count="2", spawn_rate="2")
+        await_row(locust, NAME)
+        with cluster.followers[0].paused():
+            wait_until(lambda: table(locust, "failures"), "writes time out", 40)
+            ended = int(table(locust)[NAME]["Request Count"])
+            submit(locust, user_count="2", spawn_rate="2", write_quorum="1")
+            await_row(locust, f"{NAME} (k=1)")
+            # The writes of the last 3 s were still waiting: 60 at 20 per second.
+            rows = await_row(locust, f"{NAME} (k=2)", more_than=ended + 50)
+            assert table(locust, "failures").keys() == {f"{NAME} (k=2)"}
+    assert rows.keys() == {f"{NAME} (k=1)", f"{NAME} (k=2)"}
+    if way == "listener":
+        assert {*(tmp_path / "heard").read_text().splitlines()} == {NAME}
+
+
+def test_requests_of_a_users_locustfile_name_k(tool):
+    with playing(tool, "--followers", "1", "-f", ROOT / "locustfiles" / "http_user.py") as web:
+        web.click("load", "5")
+        names = wait_until(lambda: table(web), "the users send requests", 40).keys()
+        assert not any("k=" in name for name in names)
+        web.click("k", "0")
+        for name in names:
+            rows = await_row(web, f"{name} (k=0)")
+            assert f"{name} (k=1)" in rows
+            assert name not in rows
+
+
+@pytest.mark.parametrize("engine", ["postgres", "redis"])
+def test_other_engines_get_rows_from_clicks_and_offer_no_k_under_edit(tool, require_server, engine):
+    """The form cannot set k on PostgreSQL. On Redis, a new k restarts the load."""
+    require_server(engine)
+    with playing(tool, "--engine", engine, "--followers", "1", "--k", "0") as web:
+        web.click("load", "50")
+        await_row(web, NAME)
+        assert web.get("/running-load").json()["values"] == {"rate": 50}
+        web.click("k", "1")
+        assert await_row(web, f"{NAME} (k=1)").keys() == {f"{NAME} (k=0)", f"{NAME} (k=1)"}
