@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -30,7 +31,9 @@ def p50_ms(row):
 def test_without_the_secret_only_the_page_and_its_state_answer(tool):
     routes = subprocess.check_output([sys.executable, "-c", ROUTES], text=True).split()
     assert "/stop" in routes
-    routes += [f"/cluster/{name}" for name in ("", "state", "click", "steer", "%2e%2e/stop")]
+    routes += [
+        f"/cluster/{name}" for name in ("", "state", "click", "steer", "quorum", "%2e%2e/stop")
+    ]
     with playing(tool, "--followers", "1", "--web-host", "127.0.0.1") as web:
         wrong = {"Cookie": f"quorumeter-{web.base_url.port}=x", "Authorization": "x"}
         for headers in ({}, wrong):
@@ -47,6 +50,7 @@ def test_without_the_secret_only_the_page_and_its_state_answer(tool):
         for foreign in ({"Origin": "http://a.example"}, {"Host": "a.example"}):
             assert web.post("/cluster/click", headers=foreign).status_code == 403
         assert web.post("/cluster/steer").status_code == 404  # not even with the secret
+        assert web.post("/cluster/quorum").status_code == 404
         assert web.post("/cluster/click", content=b"[").status_code == 400
         web.click("k", "7", then="not available")
 
@@ -143,7 +147,8 @@ def test_page_counts_the_writes_that_a_partitioned_leader_lost(tool):
         web.click("lead", "follower1", then="click Force promotion")
         assert "with k=0" in web.shown()["problem"]
         state = web.click("force", "follower1", then="At least")
-        lost = int(state["failovers"][0]["text"].split()[-5].replace(",", ""))
+        text = state["failovers"][0]["text"]
+        lost = int(re.search(r"([\d,]+) writes acknowledged at k=0 were", text)[1].replace(",", ""))
         assert lag - 1 <= lost <= 50 * (len(web.shown()["seconds"]) + 3)
 
 

@@ -38,11 +38,13 @@ OVERLOAD_S, OVERLOAD_MARGIN_MS = 3, 20.0
 
 
 class Rank(IntEnum):
-    """Which marks of the charts get a label first."""
+    """Which marks of the charts get a label first; `cluster.js` and `plot.js` know the values."""
 
     OBSERVED = 0
     REQUESTED = 1
-    LOSS = 2
+    DELAY = 2
+    QUORUM = 3
+    LOSS = 4
 
 
 class Configuration(NamedTuple):
@@ -154,6 +156,7 @@ class PageModel:
         self._previous: tuple[float, Second] | None = None
         self._seconds: deque[list[float | None]] = deque(maxlen=SHOWN_S)
         self._marks: deque[tuple[float, str, Rank]] = deque(maxlen=MOST_MARKS)
+        self._quorums: deque[tuple[float, int]] = deque(maxlen=MOST_MARKS)  # since when, and k
         self._rows: dict[Configuration, Row] = {}
         gentle_load = self.load_of(GENTLE_USERS if self.counts_users else GENTLE_RATE)
         self.first_load = self._measured = Offered(users=users) if users else gentle_load
@@ -214,8 +217,11 @@ class PageModel:
             self._leader_name = view.leader.name
         now = self._configuration
         self._ledger.record(now, view, at_s)
-        settings = {"--k": f"k={now.k}", "--delay": _delays_text(now.delays), "--rate": now.load}
-        facts = {option: (text, Rank.REQUESTED) for option, text in settings.items()}
+        self._mark_quorum(now.k, at_s)
+        facts = {
+            "--delay": (_delays_text(now.delays), Rank.DELAY),
+            "--rate": (now.load, Rank.REQUESTED),
+        }
         facts |= {card.name: self._fact_of(card) for card in view.cards}
         changed = [subject for subject, fact in facts.items() if fact != self._facts.get(subject)]
         if changed or before != now:
@@ -228,6 +234,13 @@ class PageModel:
             label = f"{titles[subject]} {text}" if subject in titles else text
             self._marks.append((round(at_s, 1), label, rank))
         self._facts = facts
+
+    def _mark_quorum(self, k: int, at_s: float) -> None:
+        if self._quorums and self._quorums[-1][1] == k:
+            return
+        if not self._seconds:  # no load has run at the previous k
+            self._quorums.clear()
+        self._quorums.append((round(at_s, 1), k))
 
     def _fact_of(self, card: Card) -> tuple[str, Rank]:
         if card.state in {NodeState.UP, NodeState.JOINING}:
@@ -285,17 +298,20 @@ class PageModel:
             row = self._row(configuration)
             row.lost = (row.lost or 0) + loss.writes
             self._losses.append(loss)
+        quorums = {configuration.k for configuration, _ in losses}
         if not lost and (last := self._ledger.configuration_before(failover)):
+            quorums = {last.k}
             if failover.is_forced:
                 self._row(last).is_at_risk = True
             elif failover.kept is not None:
                 row = self._row(last)
                 row.lost = row.lost or 0
-        self._failovers.append((at_s, *wording.failover_text(failover, lost, self._engine)))
+        at_quorums = wording.at_quorums(quorums)
+        tone, text = wording.failover_text(failover, lost, at_quorums, self._engine)
+        self._failovers.append((at_s, tone, text))
         if failover.is_forced:
             effect = f"{lost:,} lost" if lost else "possible loss"
-            name = wording.name_of(failover.leader, self._engine)
-            self._loss_marks.append((round(at_s, 1), f"{name} promoted, {effect}", lost))
+            self._loss_marks.append((round(at_s, 1), f"{effect}{at_quorums}", lost))
 
     def add_parity(self, line: Judgement, at_s: float) -> None:
         line = line._replace(text=f"At {fixed(at_s, 0)} s, {line.text}")
@@ -381,8 +397,12 @@ class PageModel:
         return waits
 
     def _marks_since(self, from_s: float) -> list[tuple[float, str, Rank]]:
-        """Return the marks in time order. Losses that have scrolled out stay at the left edge."""
-        marks = [mark for mark in self._marks if mark[0] >= from_s]
+        """Return the marks in time order. The first k and earlier losses stay at the left edge."""
+        quorums = [(at_s, k) for at_s, k in self._quorums if at_s > from_s]
+        if earlier_quorums := [k for at_s, k in self._quorums if at_s <= from_s]:
+            quorums.insert(0, (from_s, earlier_quorums[-1]))
+        marks = [(at_s, f"k={k}", Rank.QUORUM) for at_s, k in quorums]
+        marks += [mark for mark in self._marks if mark[0] >= from_s]
         marks += [(at_s, text, Rank.LOSS) for at_s, text, _ in self._loss_marks if at_s >= from_s]
         if earlier := [lost for at_s, _, lost in self._loss_marks if at_s < from_s]:
             effect = f"{sum(earlier):,} lost" if any(earlier) else "possible loss"

@@ -1,13 +1,14 @@
 """The sentences of the live page, in each engine's own terms."""
 
 import re
+from collections.abc import Collection
 from typing import Literal, NamedTuple
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.commands.web.view import Card, Failover, View
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.status import NodeState
-from orchestration.text import count, plural
+from orchestration.text import count, plural, series
 
 Tone = Literal["safe", "lost", "at-risk", "unchecked"]
 
@@ -149,8 +150,18 @@ def title_of(card: Card, leader_name: str, engine: Engine) -> str:
     return f"old {name}" if is_replaced else name
 
 
-def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, str]:
-    """Say what a failover did to acknowledged writes; ``lost`` is a lower bound."""
+def at_quorums(quorums: Collection[int]) -> str:
+    """Return an ending such as " at k=0 and k=1"; it is empty if no k is known."""
+    names = [f"k={k}" for k in sorted(quorums)]
+    return f" at {series(names, 'and')}" if names else ""
+
+
+def failover_text(failover: Failover, lost: int, at_k: str, engine: Engine) -> tuple[Tone, str]:
+    """Say what a failover did to acknowledged writes; ``lost`` is a lower bound.
+
+    ``at_k`` names the k of the lost writes, or else that of the old leader, because the page's
+    heading may show another k by now.
+    """
     name = name_of(failover.leader, engine)
     name = f"The original {name}" if failover.leader == "leader" else name
     event = f"{name} was promoted (forced)." if failover.is_forced else f"{name} was promoted."
@@ -158,8 +169,9 @@ def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, 
     if lost:
         verb = "was" if lost == 1 else "were"
         tone = "lost"
-        effect = f"At least {count(lost, 'acknowledged write')} {verb} lost."
+        effect = f"At least {count(lost, 'write')} acknowledged{at_k} {verb} lost."
     elif failover.is_forced:
+        event = f"{name} was promoted (forced){at_k}."
         tone, effect = "at-risk", "Acknowledged writes may have been lost."
     elif failover.kept is None:
         tone, effect = "unchecked", "To check for data loss, run quorumeter chaos."

@@ -10,9 +10,11 @@ const ACTIONS = { freeze: 'Freeze', thaw: 'Resume', kill: 'Kill', start: 'Start'
   replace: 'Fail over', override: 'Force failover' };
 const COLUMNS = WORKLOAD ? ['lost', 'p50', 'p99', 'max', 'acknowledged', 'failed', 'error'] :
   ['lost', 'p50', 'p99', 'max', 'acknowledged', 'unknown', 'refused'];
+// Of `Rank` in page.py, those of the link delays and of k.
+const LATENCY_RANKS = [2, 3];
 const blank = document.documentElement.cloneNode(true), peers = [];
 const [drawTimes, drawOutcomes] = [$('#times'), $('#outcomes')].map(
-  host => plot(host, { heading: host.textContent, x_label: 'seconds', labelRows: 4 },
+  host => plot(host, { heading: host.textContent, x_label: 'seconds', labelRows: 3 },
     peers));
 let state = JSON.parse($('#saved').textContent), mayAct = false;
 
@@ -98,11 +100,15 @@ function drawCharts({ range, marks, losses, seconds: all }) {
   const shades = seconds.flatMap((row, index) => !row[4] && row.slice(5).some(Boolean) ?
     [[follows(index) ? seconds[index - 1][0] : row[0] - 1, row[0]]] : []);
   const predicted = seconds.some(row => row[3]) ? [line('predicted p50', 3, 'ink', true)] : [];
+  // Both charts have a line for each event, but only the chart that it explains has its label.
+  const explainsLatency = rank => LATENCY_RANKS.includes(rank);
   drawTimes({ range, marks, shades, losses, unit: 'ms', isLog: true, format: milliseconds,
+    hasLabel: explainsLatency,
     lines: [line('p50', 1, 'c0'), line('p99', 2, 'c1'), ...predicted] });
   const [unit, ok, failed] = WORKLOAD ? ['requests/s', 'succeeded', 'failed'] :
     ['writes/s', 'acknowledged', 'unknown'];
-  drawOutcomes({ range, marks, shades, losses, unit, lines: [
+  const hasLabel = rank => !explainsLatency(rank);
+  drawOutcomes({ range, marks, shades, losses, unit, hasLabel, lines: [
     line(ok, 4, 'c2'), line(failed, 5, 'c4'),
     ...WORKLOAD === 'locust' ? [] : [line('refused', 6, 'c3')],
     { ...line('in flight', 7, 'soft'), isLegendOnly: true }] });
@@ -131,6 +137,20 @@ function show(mode) {
   patch($('#least-time'), state.least_time);
   patch($('pre'), state.command);
   drawCharts(state);
+}
+
+// Locust has a switch of its own for dark mode, which the style sheets' media queries cannot see.
+function followLocustsTheme() {
+  const darkRules = [...document.styleSheets].flatMap(sheet => [...sheet.cssRules])
+    .filter(rule => rule.media?.mediaText.includes('prefers-color-scheme: dark'));
+  function apply() {
+    const { theme } = localStorage;
+    if (!theme) return;  // Locust follows the system too
+    for (const rule of darkRules) rule.media.mediaText = theme === 'dark' ? 'screen' : 'not all';
+    document.documentElement.style.colorScheme = theme;
+  }
+  addEventListener('storage', apply);
+  apply();
 }
 
 const send = (action, value) =>
@@ -165,5 +185,6 @@ $('#save').onclick = () => {
   const file = new Blob(['<!DOCTYPE html>', blank.outerHTML], { type: 'text/html' });
   html('a', { href: URL.createObjectURL(file), download: 'quorumeter-cluster.html' }).click();
 };
+if (window.top !== window) followLocustsTheme();
 if (state) show(`saved ${state.savedAt}`);
 else follow();

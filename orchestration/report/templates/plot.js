@@ -47,10 +47,11 @@ function scale(values, isLog) {
 //   lines   name, colour, isDashed, and points as [x, y], where a y of null is a gap. A line with
 //           isLegendOnly has another unit than the axis, and is not drawn.
 //   marks   [x, text, rank]; higher ranks get their label first, and LOSS_RANK is red.
+//           `hasLabel` says which ranks get one at all.
 //   shades  [from, to], in gray; `losses` likewise, hatched in red.
 //   range   of x, if it is fixed; `format` prints a y in the legend.
 // The pointer and the arrow keys choose the x that the legend shows, in all charts of `peers`.
-const LOSS_RANK = 2;
+const LOSS_RANK = 4;
 function plot(host, { heading, x_label: xLabel, labelRows = 0 }, peers = []) {
   // Labels of marks have rows of their own above the curves.
   const [left, right, top, bottom] = [52, 14, 24 + 14 * labelRows, 38];
@@ -115,6 +116,7 @@ function plot(host, { heading, x_label: xLabel, labelRows = 0 }, peers = []) {
   // Each label takes the lowest row with room. Among marks of one rank, the newest chooses first.
   function drawMarks(marks, width) {
     const rows = Array.from({ length: labelRows }, () => []);
+    const { hasLabel = () => true } = shown;
     for (const [x, words, rank] of [...marks].reverse().sort((a, b) => b[2] - a[2])) {
       const isLoss = rank === LOSS_RANK, colour = isLoss ? 'var(--bad)' : 'var(--soft)';
       const label = text(0, 0, 'start', words);
@@ -123,9 +125,10 @@ function plot(host, { heading, x_label: xLabel, labelRows = 0 }, peers = []) {
       const length = label.getComputedTextLength();
       const isFree = (row, begin) => begin >= 0 && begin + length <= width &&
         row.every(([from, to]) => begin + length + 8 <= from || to + 8 <= begin);
-      // A label begins or ends at its line, or else spans it.
-      const places = [toX(x) + 3, toX(x) - 3 - length, Math.min(toX(x), width - length)];
-      const row = rows.findIndex(row => places.some(begin => isFree(row, begin)));
+      // A label describes what follows its line, so it stands before the line only if it must.
+      const places = [Math.min(toX(x) + 3, width - length), toX(x) - 3 - length];
+      const begin = places.find(begin => rows.some(row => isFree(row, begin)));
+      const row = hasLabel(rank) ? rows.findIndex(row => isFree(row, begin)) : -1;
       const y = top - 26 - 14 * row;
       picture.prepend(svg('line', { x1: toX(x), x2: toX(x), y1: row < 0 ? top : y - 9,
         y2: height - bottom, stroke: colour, 'stroke-dasharray': isLoss ? 'none' : '2 3' }));
@@ -133,7 +136,6 @@ function plot(host, { heading, x_label: xLabel, labelRows = 0 }, peers = []) {
         label.remove();
         continue;
       }
-      const begin = places.find(begin => isFree(rows[row], begin));
       rows[row].push([begin, begin + length]);
       filled(label, { x: begin, y }, []);
     }

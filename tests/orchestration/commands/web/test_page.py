@@ -169,7 +169,11 @@ def test_outage_is_marked_and_has_no_response_time():
     board.add(second(5_000, writes=0, unknown=50), 9)
     board.add(second(5_000, writes=0, unknown=50), 10)
     state = board.state(10)
-    assert state["marks"] == [(3, "k=3", Rank.REQUESTED), (3, "n3 frozen", Rank.REQUESTED)]
+    assert state["marks"] == [
+        (0, "k=1", Rank.QUORUM),
+        (3, "k=3", Rank.QUORUM),
+        (3, "n3 frozen", Rank.REQUESTED),
+    ]
     assert state["seconds"][-1] == [10, None, None, None, 0, 50, 0, 0]
     assert column(state, "acknowledged") == {"k=3, n3 frozen": "0", "k=1": "50"}
     assert column(state, "unknown") == {"k=3, n3 frozen": "50", "k=1": "0"}
@@ -191,7 +195,7 @@ def test_oldest_rows_are_dropped_but_a_loss_stays_in_the_table_and_the_chart():
     board = PageModel(KV, Sweep())
     play(board, view(0, "Cuuu"), view(0, "Cuuu", committed=407))
     board.add_failover(forced(kept=0), 2)
-    assert (2, "n1 promoted, 407 lost", Rank.LOSS) in board.state(3)["marks"]
+    assert (2, "407 lost at k=0", Rank.LOSS) in board.state(3)["marks"]
     for rate in range(1, MOST_ROWS + 2):
         board.observe(view(0, epoch=2), Offered(rate), 3 * rate)
         board.add(second(1), 3 * rate + 2)
@@ -201,8 +205,11 @@ def test_oldest_rows_are_dropped_but_a_loss_stays_in_the_table_and_the_chart():
         ("k=0, 2 writes/s", "\N{EN DASH}"),
         ("k=0, n0 (leader) partitioned, 50 writes/s", "≥ 407"),
     ]
-    assert state["marks"] == [(999 - SHOWN_S, "earlier: 407 lost", Rank.LOSS)]
-    assert "At least 407 acknowledged writes were lost." in state["failovers"][0]["text"]
+    assert state["marks"] == [
+        (999 - SHOWN_S, "k=0", Rank.QUORUM),
+        (999 - SHOWN_S, "earlier: 407 lost", Rank.LOSS),
+    ]
+    assert "At least 407 writes acknowledged at k=0 were lost." in state["failovers"][0]["text"]
 
 
 def test_loss_belongs_to_the_configuration_that_acknowledged_the_writes():
@@ -220,6 +227,16 @@ def test_loss_belongs_to_the_configuration_that_acknowledged_the_writes():
     state = board.state(5)
     assert [(row["name"][:3], row["lost"]) for row in state["rows"]] == [("k=0", "≥ 50")]
     assert state["losses"] == [[1.5, 2]]
+    assert "50 writes acknowledged at k=0 were lost." in state["failovers"][0]["text"]
+
+
+def test_possible_loss_names_the_k_of_the_old_leader():
+    board = PageModel(KV, Sweep())
+    play(board, view(2, "Uuuu"), view(1, "kUuu", epoch=2))
+    board.add_failover(forced(kept=None), 2)
+    state = board.state(2)
+    assert "n1 was promoted (forced) at k=2." in state["failovers"][0]["text"]
+    assert (2, "possible loss at k=2", Rank.LOSS) in state["marks"]
 
 
 def test_second_failover_does_not_count_the_first_loss_again():
@@ -232,7 +249,7 @@ def test_second_failover_does_not_count_the_first_loss_again():
         view(0, "cCuu", committed=130, epoch=2),
     )
     board.add_failover(forced(kept=90, epoch=3), 5)
-    assert "At least 40 acknowledged" in board.state(5)["failovers"][0]["text"]
+    assert "At least 40 writes" in board.state(5)["failovers"][0]["text"]
 
 
 @pytest.mark.parametrize(
