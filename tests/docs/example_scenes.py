@@ -10,7 +10,7 @@ import httpx
 from playwright.sync_api import sync_playwright
 
 from orchestration.system.network import HOST, free_ports
-from tests.browser.live_page import expect_loss, press
+from tests.browser.live_page import press
 from tests.chromium import find_chromium
 from tests.cluster.drill import advice
 from tests.cluster.drill.patroni import SECRET, running_patroni
@@ -20,20 +20,8 @@ from tests.cluster.web import playing
 from tests.docs.pages import ROOT
 
 SHOP = "docs/examples/shop"
-# Each is the name of a group of buttons, and a button in it.
-CLICKS = (
-    ("Write quorum k", "4"),
-    ("follower4", "Freeze"),
-    ("follower4", "Resume"),
-    ("Write quorum k", "0"),
-    ("leader", "Partition"),
-    ("follower2", "Promote"),
-    ("follower2", "Force promotion"),
-    ("leader", "Reconnect"),
-    ("Write quorum k", "2"),
-)
 # Long enough for each state to show in the charts.
-CLICK_INTERVAL_MS = 4_000
+CLICK_INTERVAL_MS = 6_000
 
 
 def saturate_pgbench(scratch):
@@ -78,15 +66,16 @@ def running_shop(database_url):
 
 
 def capture_live_page(scratch, links):
-    with playing(Tool(scratch), links, "--k=2") as web, sync_playwright() as playwright:
+    with playing(Tool(scratch), links, "--k=0") as web, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=find_chromium())
-        page = browser.new_page(viewport={"width": 1280, "height": 880})
+        page = browser.new_page(viewport={"width": 1280, "height": 830})
         page.goto(web.page)
         page.wait_for_timeout(CLICK_INTERVAL_MS)
-        for group, button in CLICKS:
-            press(page, group, button)
+        for k in ("4", "2"):
+            press(page, "Write quorum k", k)
             page.wait_for_timeout(CLICK_INTERVAL_MS)
-        expect_loss(page)
         page.get_by_role("button", name="Compare now").click()
+        page.wait_for_timeout(CLICK_INTERVAL_MS)
+        press(page, "follower4", "Freeze")
         page.wait_for_timeout(CLICK_INTERVAL_MS)
         page.screenshot(path=ROOT / "docs" / "cluster.png")
