@@ -161,7 +161,7 @@ def warn_of_ignored(unchecked: Iterable[Threshold], **settings: object) -> None:
 def announce_application(custom: CustomRequest) -> None:
     """Show a shell command that the user has not typed, also in a dry run."""
     if custom.app and custom.app_folder and not click.get_current_context().params["is_quiet"]:
-        print_note(f"The scenario starts the application with: {one_line(custom.app)}")
+        print_note(f"The scenario starts the application with:\n  {one_line(custom.app)}")
 
 
 def _report_layout(links: tuple[Link, ...] | None, *, is_quiet: bool) -> None:

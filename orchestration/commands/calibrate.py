@@ -42,7 +42,13 @@ from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, read_run
 from orchestration.system.files import check_replaceable, replace_file
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, print_json, print_note, print_problem
+from orchestration.system.terminal import (
+    make_console,
+    print_json,
+    print_note,
+    print_path,
+    print_problem,
+)
 from orchestration.text import ABSENT, count, exact, fixed
 
 DEFAULT_RUNS = 10
@@ -151,7 +157,7 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
             else:
                 print_document(make_console(), _document(floor, warnings))
             if not is_quiet:
-                print_note(f"Noise floor: {path}")
+                print_path("Noise floor", path)
     return code
 
 

@@ -24,7 +24,7 @@ from orchestration.runs.folder import DRILL, ESTIMATE, REHEARSAL, SATURATE, run_
 from orchestration.runs.latest import LATEST_NAME
 from orchestration.system.files import replace_file, with_remedies
 from orchestration.system.messages import print_unbroken
-from orchestration.system.terminal import make_console, one_line, print_json, print_note
+from orchestration.system.terminal import make_console, one_line, print_json, print_note, print_path
 
 INDEX = "index.html"
 # A page without this is the user's own.
@@ -85,7 +85,7 @@ class ListedRun(msgspec.Struct, kw_only=True):
 def print_runs(root: Path, *, is_json: bool) -> int:
     runs = find_runs(root)
     if (runs or (root / INDEX).exists()) and write_index(root, runs):
-        print_note(f"Index: {root / INDEX}")
+        print_path("Index", root / INDEX)
     if is_json:
         print_json(to_json({"runs": runs}).decode())
         return 0

@@ -16,7 +16,13 @@ from orchestration.runs.latest import CHART_FILE, COPIED, PERF_SUMMARY_FILE, pub
 from orchestration.shell import quote
 from orchestration.system.files import check_replaceable, replace_file, suggesting
 from orchestration.system.messages import print_message
-from orchestration.system.terminal import make_console, print_json, print_note, print_problem
+from orchestration.system.terminal import (
+    make_console,
+    print_json,
+    print_note,
+    print_path,
+    print_problem,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -84,12 +90,12 @@ def _publish(root: Path, folder: Path, output: OutputOptions) -> None:
         return
     if output.names_copies:
         place = folder if refusals else root
-        print_note(f"Chart: {place / CHART_FILE}")
-        print_note(f"Summary: {place / PERF_SUMMARY_FILE}")
+        print_path("Chart", place / CHART_FILE)
+        print_path("Summary", place / PERF_SUMMARY_FILE)
         return
     for path in earlier:
         if _is_copy(path, folder / path.name):
-            print_note(f"Replaced: {path}")
+            print_path("Replaced", path)
 
 
 def _is_copy(path: Path, original: Path) -> bool:
@@ -131,4 +137,4 @@ def print_results(results: object, document: Document, page: Path, output: Outpu
     else:
         print_document(make_console(), document)
     if not output.is_quiet:
-        print_note(f"Report: {page}")
+        print_path("Report", page)

@@ -1,7 +1,6 @@
 """Prints a command's messages, so that a terminal never breaks a word, a path or a command.
 
-`terminal.wrapped` has the rule. It leaves a line alone unless it ends like a sentence, so a command
-to copy goes in a code span or on an indented line of its own.
+`terminal.wrapped` has the rule: a command to copy goes in a code span or on an indented line.
 """
 
 from rich.console import Console

@@ -113,22 +113,29 @@ def print_problem(sentence: str) -> None:
 
 
 def print_note(text: str) -> None:
-    """Print progress or a path on stderr, so that stdout has only the result."""
+    """Print progress on stderr, so that stdout has only the result."""
     console = make_console(stderr=True)
     console.print(wrapped(text, console), soft_wrap=True)
+
+
+def print_path(label: str, path: object) -> None:
+    """Print a path on stderr, on one line even if it has spaces."""
+    make_console(stderr=True).print(f"{label}: {path}", soft_wrap=True)
 
 
 def wrapped(text: str, console: Console) -> str:
     """Break sentences between words, where a terminal would break them inside a word or a URL.
 
     A line break would be pasted with a command. Commands are therefore left to the terminal: they
-    are in code spans, on indented lines, or at the end of a line that has no final punctuation.
+    are in code spans or on indented lines. So is quoted output, which is any line after the first
+    that has no final punctuation.
     """
     if not console.file.isatty():
         return text  # in a log, a search finds the whole line
     lines = []
-    for line in text.split("\n"):
-        if line.startswith(" ") or not line.endswith((".", ":", "?")):
+    for number, line in enumerate(text.split("\n")):
+        is_quoted = number > 0 and not line.endswith((".", ":", "?"))
+        if is_quoted or line.startswith(" "):
             lines.append(line)
             continue
         row = ""

@@ -536,7 +536,7 @@ RUN_TYPE = RunType(
     document=document,
     files=files,
     conclude=conclude,
-    to_finish="To add more faults to this run, use: quorumeter chaos --resume {folder}",
+    to_finish="To add more faults to this run, use:\n  quorumeter chaos --resume {folder}",
     why_incomparable="a chaos run, which measures data loss and downtime rather than latency",
     why_unresumable="a chaos run. To continue it, use `quorumeter chaos --resume FOLDER`",
 )

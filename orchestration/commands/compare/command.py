@@ -27,7 +27,12 @@ from orchestration.runner.output import write_report
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import DRILL, REHEARSAL, run_type_name, to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
-from orchestration.system.terminal import make_console, print_json, print_note, print_problem
+from orchestration.system.terminal import (
+    make_console,
+    print_json,
+    print_path,
+    print_problem,
+)
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -71,7 +76,7 @@ def compare(
     else:
         print_document(make_console(), page)
     if out is not None:
-        print_note(f"Report: {out / NAME}.html")
+        print_path("Report", out / f"{NAME}.html")
     return status
 
 

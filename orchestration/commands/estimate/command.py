@@ -30,7 +30,7 @@ from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.output import PAGE
 from orchestration.runs.folder import ESTIMATE, timestamp, to_json
 from orchestration.system.messages import print_message
-from orchestration.system.terminal import make_console, print_json, print_note
+from orchestration.system.terminal import make_console, print_json, print_note, print_path
 from orchestration.text import exact, series
 
 if TYPE_CHECKING:
@@ -185,4 +185,4 @@ def _save(run: EstimateRun, root: Path) -> None:
         print_note(f"The estimate was not saved in {root} ({problem.strerror}). Use --out DIR.")
         return
     write_index(stored.folder.root)
-    print_note(f"Report: {stored.folder.path / PAGE}")
+    print_path("Report", stored.folder.path / PAGE)

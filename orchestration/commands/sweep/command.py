@@ -274,7 +274,8 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
         confirm(workload_warning(scenario.custom.name), is_confirmed=is_confirmed)
     if (attached := scenario.cluster.attached) and attached.quorum_command:
         confirm(
-            f"The run sets each k by running: {attached.quorum_command}", is_confirmed=is_confirmed
+            f"The run sets each k by running:\n  {attached.quorum_command}",
+            is_confirmed=is_confirmed,
         )
     if (custom := scenario.custom) and custom.app:
         if not Path(custom.app_folder).is_dir():
@@ -282,7 +283,7 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
                 f"The application's folder {custom.app_folder} no longer exists. Restore it, or "
                 "start a new run."
             )
-        confirm(f"The run starts the application with: {custom.app}", is_confirmed=is_confirmed)
+        confirm(f"The run starts the application with:\n  {custom.app}", is_confirmed=is_confirmed)
     rows = stored.rows[:-1] if _is_last_distorted(stored) else stored.rows
     _keep_lines(run.folder.rows, len(rows))
     _keep_lines(run.folder.set_aside, len(stored.set_aside))

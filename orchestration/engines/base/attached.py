@@ -269,13 +269,13 @@ class AttachedCluster(RestoredCluster):
         if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
             refuse_unrestored(self, self.journal_key)
             to_restore = f"k={self.configured_quorum()}"
-            method = f" It sets each k by running: {command}"
+            method = f" It sets each k by running:\n  {command}"
         elif command and isinstance(self, CountsClientWaits):
             original = self.engine.client_setting(self.declared_quorum(), self.spec.ack)
             return (
                 f"The run reconfigures your application, and ends with the URL's setting "
                 f"({original}). At k=0, its writes wait for no {self.engine.follower_noun}. The "
-                f"run sets each k by running: {command}"
+                f"run sets each k by running:\n  {command}"
             )
         elif not to_restore:
             return ""

@@ -436,7 +436,7 @@ class Engine:
         if not self.library or is_installed(self.library):
             return ""
         return (
-            f"The client library for {self.name} is not installed. Install it with: "
+            f"The client library for {self.name} is not installed. Install it with:\n  "
             f"{command_to_install(self.library)}"
         )
 

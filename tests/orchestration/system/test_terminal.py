@@ -53,7 +53,7 @@ def screen(width, *, is_terminal=True):
 
 @given(st.lists(st.text("ab:/.-", min_size=1, max_size=30), min_size=1), st.integers(20, 80))
 def test_sentences_break_only_between_words_and_only_on_a_terminal(words, width):
-    sentence = f"{' '.join(words)}."
+    sentence = " ".join(words)
     lines = terminal.wrapped(sentence, screen(width)).splitlines()
     assert " ".join(lines) == sentence
     assert all(len(line) <= width or " " not in line for line in lines)
@@ -65,7 +65,7 @@ def test_sentences_break_only_between_words_and_only_on_a_terminal(words, width)
     [
         "Stop it with `{command}`, and try again.",
         "To undo that, run:\n  {command} .",
-        "Restrict it with: {command}",
+        "The program said:\n{command}",
     ],
 )
 def test_no_line_break_gets_into_a_command(text):
