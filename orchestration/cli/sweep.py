@@ -272,7 +272,7 @@ def parse_precision(text: str, name: str) -> float:
         'quorumeter saturate --k 0,3 --slo "p99 < 200ms"': (
             "Compare the throughput of the built-in store at k=0 and k=3."
         ),
-        'quorumeter saturate --engine postgres --ack fsync --followers 2 --slo "p99 < 20ms"': (
+        'quorumeter saturate --engine postgres --ack fsync --slo "p99 < 20ms"': (
             "Measure a local PostgreSQL cluster with two standbys."
         ),
         "quorumeter saturate -f locustfile.py --k 0,3": (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from orchestration.report.charts import POINTS_PER_INCH, text_inches
+from orchestration.report.charts import GREY, POINTS_PER_INCH, text_inches
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -75,9 +75,10 @@ def label_line_ends(axes: Axes, ends: Sequence[Label], *, size: float = VALUE_SI
             annotation_clip=False,
             arrowprops={
                 "arrowstyle": "-",
-                "color": end.colour,
-                "lw": 0.6,
-                "alpha": 0.35,
+                # Gray and dotted, so that it is not taken for data.
+                "color": GREY,
+                "ls": ":",
+                "lw": 0.7,
                 "shrinkB": 8,
                 "relpos": (0, 0.5),
             },

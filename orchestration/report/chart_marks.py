@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from orchestration.findings.figure import Figure
 
 MEANINGS: Final = {
-    TOO_HIGH: "upper bound (includes CPU contention or lag)",
+    TOO_HIGH: "upper bound (the machine was busy)",
     TOO_LOW: "lower bound",
     UNRELIABLE: "inconclusive",
 }
 # A difference of two upper bounds can err in either direction.
-MEANINGS_OF_DIFFERENCES: Final = MEANINGS | {TOO_HIGH: "affected by CPU contention or lag"}
+MEANINGS_OF_DIFFERENCES: Final = MEANINGS | {TOO_HIGH: "distorted by a busy machine"}
 HOLLOW: Final[dict[str, Any]] = {"ls": "", "color": GREY, "mfc": "white", "mew": 1.5}
 
 

@@ -53,7 +53,7 @@ def draw_frontier(advice: Advice, finding: str, caption: Sequence[str]) -> Figur
         latency.bar_label(bars, texts, padding=4)
         latency.set(title=_latency_title(advice), xmargin=0.5, xticks=[])
         latency.set_xlim(left=0)
-        loss.set(title="Failovers with data loss", xlim=(0, 1.9), xticks=[])
+        loss.set(title="Failovers that lost or risked data", xlim=(0, 2.6), xticks=[])
         loss.set_ylim(max(len(options), LEAST_ROWS) - 0.5, -0.5)
         for row, option in enumerate(options):
             _draw_loss(loss, row, option, "local: " if option.engine in advice.existing else "")
@@ -98,10 +98,10 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
         total = sum(max(observation.failovers, 1) for observation in lost.observations)
         runs = {observation.run for observation in lost.observations}
         losing = failed / total
-        label = f"{failed} of {total}\nin {count(len(runs), lost.source)}"
+        label = f"{failed} of {total} lost data\nin {count(len(runs), lost.source)}"
     elif (outcome := option.outcome) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
-        label = prefix + label
+        label = f"{prefix}{label} lost data"
         # The bound on the risk is left to the table: it mostly reflects the number of failovers.
         if forced > losing:
             label += f"\n{outcome.forced:,} forced"
@@ -110,4 +110,5 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
         meaning = "forced: promoted without proof that the node had every acknowledged write"
         pale = report_charts.faded(VERMILLION, 0.7)
         bar = axes.barh(row, forced, 0.6, color=pale, zorder=0.9, label=meaning)
-    axes.bar_label(bar, [label], padding=4, color=VERMILLION if losing else INK)
+    colour = VERMILLION if losing else INK
+    axes.bar_label(bar, [label], padding=4, color=colour, annotation_clip=False)

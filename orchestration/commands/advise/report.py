@@ -62,6 +62,7 @@ def document(advice: Advice, footnote: str, caption: Sequence[str] = ()) -> Docu
         shown = (option_with_same_cost(option, advice) for option in advice.described_options)
         marks = cautions_of([main_cost(each, advice) for each in shown if each and each.latency])
     sentence = headline(advice, decision)
+    finding = f"{plain(sentence)} Result: {decision.status.badge}."
     return Document(
         name="advice",
         index_url="../index.html",
@@ -71,7 +72,7 @@ def document(advice: Advice, footnote: str, caption: Sequence[str] = ()) -> Docu
         chart=Chart(
             name="frontier",
             shows="The added latency of each k, beside its failovers with data loss",
-            draw=lambda: draw_frontier(advice, plain(sentence), caption),
+            draw=lambda: draw_frontier(advice, finding, caption),
             is_empty=all(option.hidden for option in advice.options),
         ),
         table=None if below else evidence,

@@ -22,6 +22,9 @@ VISIBILITY: Final = "Time until the reader saw a write"
 # The timeline uses the largest unit of which the drill lasted at least five.
 _TIME_UNITS: Final = {"Hours": 3_600, "Minutes": 60, "Seconds": 1}
 REQUESTS_PER_STEP: Final = 8
+# With a baseline, a line would drop to zero at its end, as in an outage.
+SUCCEEDED: Final[dict[str, Any]] = {"color": charts.BLUE, "lw": 1.6, "zorder": 3, "baseline": None}
+FAILED: Final[dict[str, Any]] = {"color": charts.PURPLE, "baseline": None}
 
 
 def draw_timeline(
@@ -43,11 +46,9 @@ def draw_timeline(
         # With this transform, y is a fraction of the plot's height.
         edge: dict[str, Any] = {"transform": axes.get_xaxis_transform(), "clip_on": False}
         acknowledged = rates(timeline.acknowledged)
-        axes.stairs(acknowledged, edges, color=charts.BLUE, lw=1.6, label="succeeded", zorder=3)
+        axes.stairs(acknowledged, edges, label="succeeded", **SUCCEEDED)
         if any(timeline.failed) or (app and any(app.failed)):
-            axes.stairs(
-                rates(timeline.failed), edges, color=charts.GREY, label="failed or timed out"
-            )
+            axes.stairs(rates(timeline.failed), edges, label="failed or timed out", **FAILED)
         if summary.lost:
             lost = rates(timeline.lost)
             axes.stairs(
@@ -93,8 +94,8 @@ def draw_timeline(
             for outage in outages:
                 span = outage.start_s / unit_s, outage.end_s / unit_s
                 below.axvspan(*span, color=charts.PALE, lw=0, zorder=0)
-            below.set(ylabel="Application: requests/s", ylim=(0, None))
-            axes.set(ylabel="Database: writes/s")
+            below.set(ylabel="Application's requests/s", ylim=(0, None))
+            axes.set(ylabel="The drill's writes/s")
             figure.align_ylabels()
         frame(figure, title=title, finding=plain(sentences.headline(summary)), caption=caption)
     return figure
@@ -113,8 +114,8 @@ def _draw_requests(
     def rates(counts: Sequence[int]) -> list[float]:
         return [sum(counts[first:end]) / (end - first) / step_s for first, end in pairwise(bounds)]
 
-    axes.stairs(rates(app.succeeded), merged_edges, color=charts.BLUE, lw=1.6, zorder=3)
-    axes.stairs(rates(app.failed), merged_edges, color=charts.GREY)
+    axes.stairs(rates(app.succeeded), merged_edges, **SUCCEEDED)
+    axes.stairs(rates(app.failed), merged_edges, **FAILED)
 
 
 def draw_visibility(run: DrillRun, reader: ReaderResult, caption: Sequence[str]) -> "Figure":

@@ -84,7 +84,7 @@ def _add_notes(
         text = f"hollow: the latency is {series(meanings, 'or')}"
         explain(axes, text, marker="o", **chart_marks.HOLLOW)
     if any(result.breach for result, _ in curves):
-        add_note(axes, f"{UNRELIABLE}: the rate met the SLO only in most trials")
+        add_note(axes, f"{UNRELIABLE}: most trials passed, but together they miss the SLO")
     if any(_is_lower_bound(result) for result, curve in curves if curve):
         add_note(axes, "≥: the limit may be higher")
     if omitted := [result.k for result, curve in curves if not curve]:
@@ -139,7 +139,7 @@ def _set_axes(axes: Axes, summary: SaturationSummary, y_label: str) -> None:
         ylim=(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM)),
     )
     axes.locator_params(axis="x", nbins=5, min_n_ticks=4)
-    axes.yaxis.set_major_locator(LogLocator(10, subs=(1.0, 3.0)))
+    axes.yaxis.set_major_locator(LogLocator(10, subs=(1.0, 2.0, 5.0)))
     axes.yaxis.set_minor_locator(NullLocator())
     for axis in (axes.xaxis, axes.yaxis):
         axis.set_major_formatter(lambda value, _: exact(value))

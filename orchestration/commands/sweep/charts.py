@@ -103,7 +103,7 @@ def draw_quorums(run: Run, summary: Summary, finding: str = "") -> Figure:
             height_ratios=HEIGHT_RATIOS[: len(rows)],
         )
         _set_scale(grid[0, 0], configurations)
-        explain(grid[0, 0], "mean, with its value", color=BLUE, marker=MEAN.marker, lw=2.4)
+        explain(grid[0, 0], "mean", color=BLUE, marker=MEAN.marker, lw=2.4)
         if has_catch_up:
             _set_catch_up_axis(grid[1, 0], catch_ups)
         for axes, (panel_title, _) in zip(grid[0], panels, strict=True):
@@ -161,7 +161,7 @@ def range_of(run: Run, configurations: Sequence[Configuration], statistic: str) 
 def _add_notes(axes: Axes, run: Run, configurations: Sequence[Configuration]) -> None:
     if counts := sorted(each.headline_ok for each in configurations if "p99" in each.rough_ms):
         samples = span(map(exact, (counts[0], counts[-1])))
-        add_note(axes, f"p99 is rough: {samples} samples")
+        add_note(axes, f"High percentiles are rough: {samples} samples.")
     lacking = {each.k for each in configurations if not _measured(each, MEAN)}
     _note_omitted(axes, lacking, "too few requests succeeded")
     if any(_measured(each, P99) for each in configurations):
@@ -296,7 +296,7 @@ def _draw_prediction(axes: Axes, configurations: Sequence[Configuration], drawn:
         ((k, value),) = predicted
         predicted = [(k - 0.3, value), (k + 0.3, value)]
     axes.plot(*zip(*predicted, strict=True), color=drawn.colour, **PREDICTED)
-    explain(axes, PREDICTED_LABEL, color=GREY, **PREDICTED)
+    explain(axes, f"mean {PREDICTED_LABEL}", color=BLUE, **PREDICTED)
 
 
 def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
@@ -305,8 +305,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     ks = sorted(trials) or [0]
     followers = run.manifest.followers
     engine = wording.engine_of(run.manifest)
-    margin = max(0.0, (3 - len(ks)) / 2)
-    axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
+    axes.set_xlim(ks[0] - 0.5, ks[-1] + 0.4)
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
     label = f"Write quorum k ({plural(engine.follower_noun)} that must acknowledge)"
     if wording.hidden_quorum(run.manifest):

@@ -59,7 +59,7 @@ def test_commands_share_the_cluster_and_take_their_own_limits(plan):
     assert rehearsed["workload"]["app_folder"] == str(Path("shop").absolute())
     assert texts(rehearsed) == ["app_downtime<9s", "app_lost=0"]
     assert "limit `app_lost=0`" in notes
-    assert "with: ./serve" in notes
+    assert "with:\n  ./serve" in notes
 
 
 def test_options_override_the_file(plan):

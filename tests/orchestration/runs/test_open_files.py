@@ -150,8 +150,8 @@ def test_open_file_beside_latest_is_named_and_replaced_by_the_next_run(finish_ru
     path = ROOT / name
     before = path.read_bytes()
     windows.open(path)
-    (message,) = [line for line in finish_run("two").splitlines() if str(path) in line]
-    assert CLOSE in message
+    (message,) = [line for line in finish_run("two").splitlines() if CLOSE in line]
+    assert str(path) in message
     assert path.read_bytes() == before
     assert_is_in_order("two")
 

@@ -86,7 +86,7 @@ def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
         run = read_run(write_run(Path(folder), rows))
     page = document(advise([run], [losses(60)], Conditions(**KNOWN)), "")
     texts = [text.get_text() for text in page.chart.draw().axes[0].get_yticklabels()]
-    assert {"k=0\nasync", "k=1", "k=2", "k=3"} <= {*texts}
+    assert {"k=0\nasync", "k=1\nrecommended", "k=2", "k=3"} <= {*texts}
     assert page.table.rows[0][1] == "0.0"
 
 
