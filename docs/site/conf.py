@@ -21,6 +21,7 @@ exclude_patterns = [
     if path.is_dir() and path.name not in {"docs", "reports", "example"}
 ]
 extensions = ["myst_parser"]
+myst_enable_extensions = ["html_image"]  # the README sets the width of its charts
 myst_heading_anchors = 4
 highlight_language = "text"
 suppress_warnings = ["misc.highlighting_failure"]  # GitHub knows more languages than Pygments

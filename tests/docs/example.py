@@ -122,7 +122,7 @@ def figures():
     advice = msgspec.json.decode((EXAMPLE / "advice" / "advice.json").read_bytes(), type=Advice)
     (option,) = advice.recommended_options
     return (
-        "[This memo](reports/example/advice/report.md) is for the built-in store, with one "
+        "[This example](reports/example/advice/report.md) is for the built-in store, with one "
         f"follower in the leader's zone, and recommends k={option.k}.\n"
         f"Its {option.outcome.faults} failovers without data loss are few: with 95% confidence, "
         f"the risk per failover is at most {share(option.loss_bound.most)}."

@@ -86,8 +86,8 @@ def draw_timeline(
         axes.set(ylabel="Writes/s", ylim=(0, None))
         began_at = f"{run.manifest.began_at:%Y-%m-%d %H:%M:%S %z}"
         panels[-1].set_xlabel(f"{unit} since the start ({began_at})")
-        # The last step is incomplete.
-        axes.set_xlim(0, max(edges[-2], edges[1]))
+        # The last step is incomplete, so the axis ends just before the line drops to it.
+        axes.set_xlim(0, 0.997 * max(edges[-2], edges[1]))
         if app:
             below = panels[1]
             _draw_requests(below, app, edges, timeline.step_s)
