@@ -17,7 +17,7 @@ from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from rich.table import Table
 
 from orchestration.report import charts as report_charts
-from orchestration.report.chart_frame import frame
+from orchestration.report.chart_frame import add_note, frame
 from orchestration.text import exact
 from tests.bench.store import require_replicas, run_store
 from tests.bench.workload import fill, spread_puts, write_requests
@@ -85,13 +85,13 @@ class Turn(NamedTuple):
         return cls(*map(statistics.median, zip(*turns, strict=True)))
 
 
-NAMES = {"leader_us": "leader", "follower_us": "each follower"}
+NAMES = {"leader_us": "CPU of the leader", "follower_us": "CPU of each follower"}
 # What is drawn in each row, and in which colour.
 FIGURES = {
     "Writes/s": {"rate_per_s": report_charts.BLUE},
     "p50 latency (ms)": {"p50_ms": report_charts.BLUE},
     "CPU per write (µs)": {
-        "leader_us": report_charts.BLUE,
+        "leader_us": report_charts.GREEN,
         "follower_us": report_charts.VERMILLION,
     },
 }
@@ -229,12 +229,13 @@ def draw(medians: Mapping[Load, Turn]) -> Figure:
             _draw_lines(axes, axis, lines, medians)
             is_last = row == len(FIGURES) - 1
             axes.tick_params(labelleft=axes is first, labelbottom=is_last, labelsize=8)
+            axes.tick_params(axis="x", labelrotation=45)
             if axes is first:
                 axes.set_ylabel(title, size=9)
-                _name_lines(axes, axis, lines, medians)
             if is_last:
                 axes.set_xlabel(TITLES[axis].capitalize(), size=9)
     figure.align_ylabels()
+    add_note(figure.axes[0], "All scales are logarithmic.")
     frame(
         figure,
         title="How the built-in store scales",
@@ -252,7 +253,9 @@ def _draw_lines(
     places = [getattr(load, axis) for load in loads]
     for field, colour in lines.items():
         values = [getattr(medians[load], field) for load in loads]
-        axes.plot(places, values, marker="o", markersize=5, lw=2, color=colour)
+        axes.plot(
+            places, values, marker="o", markersize=5, lw=2, color=colour, label=NAMES.get(field)
+        )
     axes.set_xscale("log")
     axes.set_yscale("log")
     size = 1_024 if axis == "value_bytes" else 1_000
@@ -261,17 +264,6 @@ def _draw_lines(
     axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: exact(value)))
     for each in (axes.xaxis, axes.yaxis):
         each.set_minor_locator(NullLocator())
-
-
-def _name_lines(
-    axes: Axes, axis: str, lines: Mapping[str, str], medians: Mapping[Load, Turn]
-) -> None:
-    """Label the lines if there are several."""
-    load = _loads(axis)[0]
-    for field, colour in lines.items() if len(lines) > 1 else ():
-        place = getattr(load, axis), getattr(medians[load], field)
-        text = NAMES[field]
-        axes.annotate(text, place, xytext=(0, 7), textcoords="offset points", color=colour, size=10)
 
 
 def _short(number: int, size: int) -> str:
