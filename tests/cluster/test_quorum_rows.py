@@ -1,6 +1,7 @@
 """Locust's statistics have a row for each k, once k has changed during a test."""
 
 import json
+import re
 from types import SimpleNamespace
 
 import httpx
@@ -13,6 +14,7 @@ from tests.orchestration.load.web_form import FORM, web_ui
 
 __all__ = ["tool"]
 NAME = "key-value store"
+CSV = "/stats/requests/csv"
 DELAY_MS = 300
 LISTENING_SCENARIO = """
 from locust import events
@@ -45,6 +47,10 @@ def test_each_k_gets_a_row_from_edit_a_click_or_another_program(tool):
         rows = await_row(web, f"{NAME} (k=0)")
         assert rows.keys() == {f"{NAME} (k={k})" for k in (0, 1, 2)}
         assert float(rows[f"{NAME} (k=2)"]["50%"]) >= DELAY_MS
+        # Locust would divide by the whole test's duration, so that the rows add up to the rate.
+        rates = [float(row["Requests/s"]) for row in rows.values()]
+        total = float(re.search(r",Aggregated,(?:[^,]*,){7}([^,]*)", web.get(CSV).text)[1])
+        assert sum(rates) > 1.5 * total
         report = web.get("/stats/report?download=1").text
         assert all(name in report for name in rows)
         assert "running load keeps" not in web.get("/logs").text

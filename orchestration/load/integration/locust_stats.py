@@ -95,6 +95,7 @@ class SecondByQuorum:
             request_type, name = _columns(self._environment, storable_name(operation))
             _add_to_row(self._environment.stats, request_type, self._rows.row_name(name, k), part)
         self._ended.clear()
+        self._rows.time_new_rows()
 
 
 def _add_to_row(stats: RequestStats, request_type: str, name: str, part: Ended) -> None:

@@ -11,10 +11,12 @@ Only the web UI changes k during a test. A headless run never sets one here.
 
 from __future__ import annotations
 
+import math
 import re
+import time
 from contextvars import ContextVar
-from functools import wraps
-from typing import TYPE_CHECKING, Any
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from locust.runners import MasterRunner, Runner, WorkerRunner
 from locust.stats import StatsError
@@ -25,12 +27,30 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from locust.env import Environment
+    from locust.stats import RequestStats
 
 # When the request started for which this greenlet fires Locust's event, if it fires it late.
 REQUEST_START_NS: ContextVar[int] = ContextVar("request_start_ns")
 # From the master to its workers.
 _CHANGE_MESSAGE = "quorum_changed"
-_NAMES_QUORUM = re.compile(r" \(k=\d+\)$")
+_NAMES_QUORUM = re.compile(r" \(k=(\d+)\)$")
+
+
+class _PeriodOfQuorum(NamedTuple):
+    """Stands in for the statistics of the whole test, from which a row takes its duration."""
+
+    stats: RequestStats
+    seconds_between: Callable[[float, float], float]
+
+    @property
+    def last_request_timestamp(self) -> float | None:
+        last_s: float | None = self.stats.last_request_timestamp
+        return last_s
+
+    @property
+    def start_time(self) -> float:
+        end_s = self.last_request_timestamp or time.time()
+        return end_s - self.seconds_between(self.stats.start_time, end_s)
 
 
 class QuorumRows:
@@ -99,6 +119,25 @@ class QuorumRows:
     def row_name(self, name: str, k: int | None) -> str:
         return f"{name} (k={k})" if self._changes else name
 
+    def time_new_rows(self) -> None:
+        """Makes the rates of each row those of its k, and not of the whole test."""
+        for entry in self._stats.entries.values():
+            if entry.stats is self._stats and (named := _NAMES_QUORUM.search(str(entry.name))):
+                seconds_between = partial(self._seconds_at, int(named[1]))
+                entry.stats = _PeriodOfQuorum(self._stats, seconds_between)  # type: ignore[assignment]
+
+    def _seconds_at(self, k: int, from_s: float, to_s: float) -> float:
+        """For how long k was in force between two times of the wall clock."""
+        offset_s = time.time() - now_ns() / NS_PER_S
+        quorums = [self._first_k, *(new_k for _, new_k in self._changes)]
+        changes_s = [offset_s + changed_ns / NS_PER_S for changed_ns, _ in self._changes]
+        periods = zip(quorums, [-math.inf, *changes_s], [*changes_s, math.inf], strict=True)
+        return sum(
+            max(0.0, min(end_s, to_s) - max(start_s, from_s))
+            for quorum, start_s, end_s in periods
+            if quorum == k
+        )
+
     def _on_test_start(self, **_: object) -> None:
         options: Any = self._environment.parsed_options
         if isinstance(self._environment.runner, WorkerRunner):
@@ -144,6 +183,7 @@ class QuorumRows:
                     errors[new_key].occurrences += error.occurrences
                 else:
                     errors[new_key] = error
+        self.time_new_rows()
 
     def _name_request_events(self) -> None:
         """Gives the row's name to Locust's own listener. A user's listeners keep the plain name."""
@@ -161,6 +201,9 @@ class QuorumRows:
             response_ns = round((response_time or 0) * NS_PER_MS)
             start_ns = REQUEST_START_NS.get(now_ns() - response_ns)
             row = self.row_name(name, self.quorum_at(start_ns))
+            known_rows = len(self._stats.entries)
             log_request(name=row, response_time=response_time, **others)
+            if len(self._stats.entries) > known_rows:
+                self.time_new_rows()
 
         return log_in_row

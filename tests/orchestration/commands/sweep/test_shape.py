@@ -78,7 +78,7 @@ def test_bars_are_left_out_without_room_or_a_comparison(make_run, rows, width):
     assert "Mean latency of" not in printed(document(run, summarise(run)), width)
 
 
-@pytest.mark.parametrize(("trials", "opening"), [(1, "In a single trial, the"), (3, "The")])
+@pytest.mark.parametrize(("trials", "opening"), [(1, "With one trial per k, the"), (3, "The")])
 def test_first_sentence_of_the_lab_covers_its_whole_range(make_run, trials, opening):
     summary = summarise(make_run(lab_trials(trials=trials), **LAB))
     first, *_, last = (round(each.shown_ms["mean"].value) for each in summary.configurations)
