@@ -43,6 +43,7 @@ class OutputOptions:
     has_locust_html: bool = True
     prints_report: bool = True
     names_copies: bool = False
+    names_replaced: bool = True
 
 
 def report_run(
@@ -94,7 +95,7 @@ def _publish(root: Path, folder: Path, output: OutputOptions) -> None:
         print_path("Summary", place / PERF_SUMMARY_FILE)
         return
     for path in earlier:
-        if _is_copy(path, folder / path.name):
+        if output.names_replaced and _is_copy(path, folder / path.name):
             print_path("Replaced", path)
 
 

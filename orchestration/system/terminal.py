@@ -135,7 +135,7 @@ def wrapped(text: str, console: Console) -> str:
     lines = []
     for number, line in enumerate(text.split("\n")):
         is_quoted = number > 0 and not line.endswith((".", ":", "?"))
-        if is_quoted or line.startswith(" "):
+        if is_quoted or line.startswith(" ") or cell_len(line) <= console.width:
             lines.append(line)
             continue
         row = ""

@@ -53,7 +53,9 @@ def test_report_names_the_k_of_each_latency(web, new_page, tmp_path):
     await_row(web, f"{NAME} (k=3)")
 
     open_edit(page)
-    expect(page.locator("[name=writeQuorum]")).to_have_value("3")  # not the 2 that it last sent
+    # It is empty, so that another edit sends neither the 2 from before nor a k that nobody typed.
+    expect(page.locator("[name=writeQuorum]")).to_have_attribute("placeholder", "now 3")
+    expect(page.locator("[name=writeQuorum]")).to_have_value("")
     page.keyboard.press("Escape")
 
     (path := tmp_path / "report.html").write_bytes(web.get("/stats/report?download=1").content)

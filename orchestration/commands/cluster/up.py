@@ -4,6 +4,8 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+from rich.text import Text
+
 from orchestration.commands.cluster.output import print_document, print_line
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest, check_quorums
@@ -15,7 +17,8 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.spec import ClusterSpec, Local
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import print_note, print_problem
+from orchestration.system.messages import print_unbroken
+from orchestration.system.terminal import make_console, print_note, print_problem
 from orchestration.text import plural
 
 DEFAULT_QUORUM = 1
@@ -127,7 +130,8 @@ def _announce(background: Background, engine: Engine, k: int | None, *, is_json:
     # A terminal would break a long line inside a URL.
     separator = f"\n{'':{width}} " if sys.stdout.isatty() else " "
     for label, texts in lines.items():
-        print_line(f"{label.capitalize():{width}} {separator.join(texts)}")
+        line = f"{label.capitalize():{width}} {separator.join(texts)}"
+        print_unbroken(make_console(), Text(line))
     if engine.quorum_is_of == "client" and k is not None:
         print_line(f"Each client chooses its write quorum. A failover assumes k={k}.")
     print_line("The cluster is running in the background. Stop it with `quorumeter down`.")

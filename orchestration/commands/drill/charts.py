@@ -28,7 +28,7 @@ FAILED: Final[dict[str, Any]] = {"color": charts.PURPLE, "baseline": None}
 
 
 def draw_timeline(
-    run: DrillRun, summary: DrillSummary, caption: Sequence[str], title: str = TIMELINE
+    run: DrillRun, summary: DrillSummary, title: str, finding: str, caption: Sequence[str]
 ) -> "Figure":
     timeline, outages = summary.timeline, summary.outages
     unit = next((name for name, s in _TIME_UNITS.items() if summary.duration_s >= 5 * s), "Seconds")
@@ -97,7 +97,7 @@ def draw_timeline(
             below.set(ylabel="Application's requests/s", ylim=(0, None))
             axes.set(ylabel="The drill's writes/s")
             figure.align_ylabels()
-        frame(figure, title=title, finding=plain(sentences.headline(summary)), caption=caption)
+        frame(figure, title=title, finding=plain(finding), caption=caption)
     return figure
 
 

@@ -257,7 +257,7 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     if plan.workload:
         text += f"It also runs {count(plan.users, 'user')} of {plan.workload.name}. "
     if plan.trigger:
-        return f"{text}It runs this command {times}: {plan.trigger}"
+        return f"{text}It runs this command {times}:\n  {plan.trigger}"
     return f"{text}It changes no setting and causes no failover."
 
 

@@ -133,7 +133,9 @@ def _charts(run: DrillRun, summary: DrillSummary) -> list[Chart]:
     timeline = Chart(
         name="timeline",
         shows=charts.TIMELINE,
-        draw=lambda: charts.draw_timeline(run, summary, caption),
+        draw=lambda: charts.draw_timeline(
+            run, summary, charts.TIMELINE, sentences.headline(summary), caption
+        ),
         is_empty=not summary.duration_s,
     )
     if not (reader := summary.reader) or not reader.writes:

@@ -196,7 +196,14 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, caption: list[str]) ->
                 name=f"timeline-{fault.fault}",
                 heading=fault.fault,
                 shows=title,
-                draw=partial(charts.draw_timeline, drill_run, fault.drill, caption, title),
+                draw=partial(
+                    charts.draw_timeline,
+                    drill_run,
+                    fault.drill,
+                    title,
+                    sentences.finding(fault),
+                    caption,
+                ),
             )
         if fault.application:
             table = drill_report.request_table(fault.application.kinds)

@@ -38,6 +38,18 @@ def headline(faults: Sequence[FaultResult]) -> str:
     return " ".join(sentences)
 
 
+def finding(result: FaultResult) -> str:
+    """Return the result of one fault, for its chart."""
+    sentences = [
+        f"Database down: {database_downtime(result)}.",
+        f"Application down: {application_downtime(result)}.",
+        f"The application's writes: {write_sentences.outcome(result)}.",
+    ]
+    if result.lost:
+        sentences.insert(0, f"The database lost {count(result.lost, 'acknowledged write')}.")
+    return " ".join(sentences)
+
+
 def _recovery(faults: Sequence[FaultResult]) -> str:
     total = count(len(faults), "fault")
     undecided = [fault.fault for fault in faults if fault.is_undecided]

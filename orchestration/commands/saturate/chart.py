@@ -52,7 +52,7 @@ def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
         frame(
             figure,
             title=f"{name} latency by offered rate",
-            finding=f"{plain(results.title(summary))}.",
+            finding=plain(summary.headline),
             caption=results.caption(search.run),
         )
     return figure

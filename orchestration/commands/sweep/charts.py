@@ -11,8 +11,8 @@ import numpy as np
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep import derived
-from orchestration.commands.sweep.costs import same_except_k
-from orchestration.commands.sweep.headline import page_decimals
+from orchestration.commands.sweep.costs import leading_statistic, same_except_k
+from orchestration.commands.sweep.headline import finding_of, page_decimals
 from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.requests import decimals_of
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
@@ -70,7 +70,8 @@ class Series(NamedTuple):
 MEAN = Series("mean", "mean", BLUE, "o", is_main=True)
 P99 = Series("p99", "p99", VERMILLION, "s")
 CATCH_UP = Series("catch-up", "mean", GREEN, "o", is_main=True)
-SEED_SERIES = (Series("p50", "median", GREY, "o"), Series("p95", "p95", PURPLE, "D"), P99, MEAN)
+MEDIAN = Series("p50", "median", GREY, "o")
+P95 = Series("p95", "p95", PURPLE, "D")
 LINE_AND_MARKER_SIZES = {MEAN: (2.8, 8), CATCH_UP: (1.6, 5)}
 # The chart of the catch-up time is below that of the latency.
 HEIGHT_RATIOS = (3, 1)
@@ -85,10 +86,10 @@ NAME_LINES = 4
 
 def draw_quorums(run: Run, summary: Summary, finding: str = "") -> Figure:
     configurations = summary.configurations
-    finding = finding or f"{plain(summary.title)}."
+    finding = finding or plain(finding_of(summary.outcome))
     catch_ups = [each.catch_up_ms for each in configurations if each.catch_up_ms]
     has_catch_up = any(shown.value for shown in catch_ups)
-    statistics = SEED_SERIES if run.manifest.settings.workload == "seed" else (P99, MEAN)
+    statistics = _statistics(run, summary)
     rows = [statistics, (CATCH_UP,)] if has_catch_up else [statistics]
     panels = _panels(configurations) or [("", [])]
     with report_charts.style():
@@ -135,6 +136,16 @@ def draw_quorums(run: Run, summary: Summary, finding: str = "") -> Figure:
     return figure
 
 
+def _statistics(run: Run, summary: Summary) -> tuple[Series, ...]:
+    """Return what the upper chart has, with the mean last, so that it is drawn on top."""
+    if run.manifest.settings.workload == "seed":
+        return MEDIAN, P95, P99, MEAN
+    main = summary.outcome.sweep.main
+    if main and leading_statistic(main) == MEDIAN.name:
+        return MEDIAN, P99, MEAN
+    return P99, MEAN
+
+
 def _subject(run: Run, configurations: Sequence[Configuration]) -> str:
     """Return what the latencies are of: "Write", "Request"."""
     if run.manifest.custom:
@@ -148,6 +159,8 @@ def range_of(run: Run, configurations: Sequence[Configuration], statistic: str) 
     measured = [pair for pair in wording.labeled(configurations) if statistic in pair[1].shown_ms]
     if not measured:
         return "No latency could be measured."
+    last_ack = measured[-1][1].ack
+    measured = [pair for pair in measured if pair[1].ack == last_ack]
     decimals = page_decimals(configurations)
     ends = (
         f"{each.shown_ms[statistic].text(decimals)} ms at {wording.as_seen(run.manifest, label)}"
@@ -162,12 +175,13 @@ def _add_notes(axes: Axes, run: Run, configurations: Sequence[Configuration]) ->
     if counts := sorted(each.headline_ok for each in configurations if "p99" in each.rough_ms):
         samples = span(map(exact, (counts[0], counts[-1])))
         add_note(axes, f"High percentiles are rough: {samples} samples.")
-    lacking = {each.k for each in configurations if not _measured(each, MEAN)}
-    _note_omitted(axes, lacking, "too few requests succeeded")
-    if any(_measured(each, P99) for each in configurations):
-        without_p99 = {each.k for each in configurations if not _measured(each, P99)} - lacking
-        if without_p99:
-            add_note(axes, f"k={format_quorums(without_p99)}: too few samples for p99.")
+    lacking = [each for each in configurations if not _measured(each, MEAN)]
+    _note_omitted(axes, _names(run, lacking, configurations), "too few requests succeeded")
+    without_p99 = [each for each in configurations if not _measured(each, P99)]
+    if len(lacking) < len(without_p99) < len(configurations):
+        add_note(axes, f"{_names(run, without_p99, configurations)}: too few samples for p99.")
+    if failed := sum(sum(each.errors.values()) for each in configurations):
+        add_note(axes, f"Not included: {count(failed, 'failed request')}.")
     _note_run(axes, run)
 
 
@@ -177,17 +191,29 @@ def _note_run(axes: Axes, run: Run) -> None:
     if absent := max((len(row.parity.absent) for row in run.rows), default=0):
         followers = count(manifest.followers, wording.engine_of(manifest).follower_noun)
         add_note(axes, f"{absent} of {followers} stayed behind or could not be reached.")
-    _note_omitted(axes, manifest.skipped_quorums, wording.why_skipped(manifest))
+    _note_omitted(axes, _ks(manifest.skipped_quorums), wording.why_skipped(manifest))
     if unfinished := wording.unfinished(run):
         add_note(axes, unfinished)
         measured = {row.k for row in run.rows}
         remaining = {*manifest.settings.quorums} - measured - {*manifest.skipped_quorums}
-        _note_omitted(axes, remaining, "no trial ran")
+        _note_omitted(axes, _ks(remaining), "no trial ran")
 
 
-def _note_omitted(axes: Axes, ks: Collection[int], reason: str) -> None:
-    if ks:
-        add_note(axes, f"k={format_quorums(ks)} omitted: {reason}.")
+def _names(run: Run, some: Collection[Configuration], among: Sequence[Configuration]) -> str:
+    """Return "k=1, 2" or "k=1, fsync", or "" for no configuration."""
+    if not some:
+        return ""
+    listed = wording.listed([each.key for each in some], among=[each.key for each in among])
+    return wording.as_seen(run.manifest, listed)
+
+
+def _ks(ks: Collection[int]) -> str:
+    return f"k={format_quorums(ks)}" if ks else ""
+
+
+def _note_omitted(axes: Axes, names: str, reason: str) -> None:
+    if names:
+        add_note(axes, f"{names} omitted: {reason}.")
 
 
 def _set_catch_up_axis(axes: Axes, catch_ups: Sequence[Measured]) -> None:
@@ -292,6 +318,8 @@ def _draw_prediction(axes: Axes, configurations: Sequence[Configuration], drawn:
     predicted = [(float(k), value) for k, value in points if value is not None]
     if not any(value for _, value in predicted):
         return
+    if axes.get_yscale() == "log":
+        predicted = [(k, value) for k, value in predicted if value]
     if len(predicted) == 1:  # a line through one point would not show
         ((k, value),) = predicted
         predicted = [(k - 0.3, value), (k + 0.3, value)]
@@ -406,7 +434,7 @@ def draw_requests(
         if name in other.operations and (cost := other.operations[name].shown_cost_ms)
     ]
     noun = wording.request_noun(run.manifest)
-    finding = f"{plain(summary.title)}."
+    finding = plain(finding_of(summary.outcome))
     with report_charts.style():
         figure = report_charts.new_figure()
         axes = figure.subplots()
@@ -433,8 +461,9 @@ def draw_requests(
         axes.set_xlabel(f"Mean latency added to k={baseline.k} (ms)")
         chart_marks.explain_marks(axes, [cost for *_, cost in bars], finding, are_differences=True)
         drawn_ks = {k for *_, k, _ in bars}
-        _note_omitted(axes, {other.k for other in omitted}, "see the report's table")
-        _note_omitted(axes, {other.k for other in others} - drawn_ks, "too few requests succeeded")
+        _note_omitted(axes, _names(run, omitted, configurations), "see the report's table")
+        lacking = [other for other in others if other.k not in drawn_ks]
+        _note_omitted(axes, _names(run, lacking, configurations), "too few requests succeeded")
         if len(names) < len(main.operations):
             add_note(axes, f"{len(names)} of {count(len(main.operations), noun)} are shown.")
         _note_run(axes, run)
@@ -466,14 +495,25 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
         panels[0].set_ylim(0, 1.05 * max((end.y for _, ends in drawn for end in ends), default=1))
         for axes, ends in drawn:
             label_line_ends(axes, ends, size=11 if len(ends) <= MANY_KS else 8)
-        invalid = {each.k for each in summary.configurations if not each.is_quotable}
-        _note_omitted(panels[0], invalid, "the latency is a bound or inconclusive")
+        _note_missing_curves(panels[0], run, summary.configurations)
         _note_run(panels[0], run)
         finding = range_of(run, configurations, "p50")
         chart_marks.explain_marks(panels[0], [], finding)
         title = f"{_subject(run, summary.configurations)} latency by percentile"
         frame(figure, title=title, finding=finding, caption=derived.caption(run))
     return figure
+
+
+def _note_missing_curves(axes: Axes, run: Run, configurations: Sequence[Configuration]) -> None:
+    invalid = [each for each in configurations if not each.is_quotable]
+    reason = "the latency is a bound or inconclusive"
+    _note_omitted(axes, _names(run, invalid, configurations), reason)
+    too_few = [
+        each
+        for each in configurations
+        if each.is_quotable and each.headline_ok <= report_charts.SAMPLES_BEYOND
+    ]
+    _note_omitted(axes, _names(run, too_few, configurations), "too few samples")
 
 
 def _draw_curves(
@@ -484,8 +524,6 @@ def _draw_curves(
         (configuration, *report_charts.curve_of(response_times(rows, configuration)))
         for configuration in configurations
     ]
-    too_few = {configuration.k for configuration, share, _ in curves if not len(share)}
-    _note_omitted(axes, too_few, "too few samples")
     curves = [curve for curve in curves if len(curve[1])]
     axes.set(xlabel="Percentile", ylabel="Latency (ms)")
     if not curves:

@@ -153,6 +153,7 @@ def sweep_all(
             # That a superseded sweep had no valid result no longer matters.
             codes = [entry for entry in codes if entry != (line, ExitCode.UNKNOWN)]
             codes.append((line, run_benchmark(benchmark, in_plan_order, guard, output)))
+            output = replace(output, names_replaced=False)  # from now on, they are this command's
             manifest = read_run(folders[line]).manifest
             if manifest.status in ends_at:
                 break

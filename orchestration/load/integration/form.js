@@ -11,6 +11,9 @@ async function fitToLoad(form) {
   for (const [name, value] of Object.entries(values)) {
     if (inputOf(name)) inputOf(name).value = value;
   }
+  // Locust remembers what is sent, and would set this k again when the next test starts.
+  const quorum = inputOf('write_quorum');
+  if (quorum) Object.assign(quorum, { value: '', placeholder: `now ${values.write_quorum}` });
   // Removed and not hidden, because Locust would still send them.
   for (const name of fixed) fieldOf(name)?.remove();
   form.classList.toggle('without-users', !hasUsers);

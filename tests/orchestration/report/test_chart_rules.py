@@ -1,5 +1,6 @@
 """Every chart of every example and recording can be read without its page."""
 
+import re
 from unittest.mock import patch
 
 import pytest
@@ -8,7 +9,8 @@ from orchestration.cli.main import run as run_command
 from orchestration.report import chart_frame, charts, media
 from tests.docs.example import EXAMPLE, document_of
 from tests.docs.pages import ROOT
-from tests.orchestration.report import approval
+from tests.orchestration.commands.rehearsal.simulated import save, storing
+from tests.orchestration.report import approval, simulated_search
 from tests.orchestration.report.chart_rules import faults_of, text_named
 
 RECORDED = ROOT / "tests" / "orchestration" / "commands" / "recorded"
@@ -82,6 +84,24 @@ def test_simulated_run(name, tmp_path):
 def test_page_about_several_runs(arguments, tmp_path):
     command = [*map(str, arguments), "--out", str(tmp_path)]
     assert faults_of_reports(lambda: run_command(command)) == []
+
+
+@pytest.mark.extended
+def test_chart_of_a_rehearsal_has_the_loss_of_the_applications_writes(tmp_path):
+    document = document_of(save(tmp_path / "run", {"crash": storing(lost=3)}))
+    assert faults_in(document) == []
+    (chart,) = document.charts
+    assert re.search(r"writes:\s3\sof\s\d+\slost", text_named(chart.draw(), "subtitle"))
+
+
+@pytest.mark.extended
+def test_chart_of_a_search_says_that_the_replicas_differ(tmp_path):
+    goal = simulated_search.goal((1,))
+    rows = simulated_search.rows(goal, {1: simulated_search.queue(1_000)})
+    rows[-1]["parity"] = {"status": "mismatch", "replicas": []}
+    simulated_search.write_run(tmp_path, goal, rows)
+    finding = text_named(document_of(tmp_path).chart.draw(), "subtitle")
+    assert finding.startswith("The replicas have different data.")
 
 
 def sketch(draw=lambda _: None, finding="It rises.", caption=("On two cores.",)):

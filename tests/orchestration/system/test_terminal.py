@@ -60,6 +60,10 @@ def test_sentences_break_only_between_words_and_only_on_a_terminal(words, width)
     assert terminal.wrapped(sentence, screen(width, is_terminal=False)) == sentence
 
 
+def test_a_line_that_fits_keeps_its_spaces():
+    assert terminal.wrapped("Leader    here", screen(20)) == "Leader    here"
+
+
 @pytest.mark.parametrize(
     "text",
     [

@@ -2,6 +2,7 @@
 
 import re
 from itertools import pairwise
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -15,8 +16,11 @@ from orchestration.commands.sweep.results import summarise
 from orchestration.report import chart_labels, sections
 from orchestration.report import charts as report_charts
 from orchestration.runs.records import Run, TrialSecond
+from tests.docs.example import document_of
 from tests.orchestration.report import simulated
 from tests.orchestration.report.chart_rules import faults_of, key_of, text_named
+
+ANSWERS = Path(__file__).parents[1] / "recorded" / "answers"
 
 
 def texts(run, draw):
@@ -153,6 +157,29 @@ def test_the_mean_is_the_strongest_line_and_has_its_values(make_run):
     strongest = max(solid, key=lambda line: line.get_linewidth())
     assert [*strongest.get_ydata()] == [mean.value for mean in means]
     assert {mean.text(1) for mean in means} <= {text.get_text() for text in axes.texts}
+
+
+def test_a_finding_about_the_median_has_its_line_and_its_reason():
+    figure = document_of(ANSWERS / "pause").chart.draw()
+    assert "median" in {text.get_text() for text in figure.axes[0].texts}
+    assert "because of a pause" in text_named(figure, "subtitle").replace("\n", " ")
+
+
+def test_chart_counts_the_failed_requests_that_it_does_not_include(make_run):
+    rows = simulated.sweep([0, 1], trials=1)
+    rows[1]["operations"]["write"]["errors"] = rows[1]["errors"] = {"timeout": 2}
+    run = make_run(rows)
+    key = key_of(sweep_charts.draw_quorums(run, summarise(run)))
+    assert "Not included: 2 failed requests." in key
+
+
+def test_an_omitted_k_is_named_with_its_acknowledgment_level(make_run):
+    rows = [simulated.trial(k, ack=ack) for ack in ("memory", "fsync") for k in (0, 1)]
+    rows[0] |= {"stamp": "generator-bound", "reason": "late"}
+    run = make_run(rows, ack="memory and fsync")
+    figure = sweep_charts.draw_spectrum(run, summarise(run))
+    assert any(entry.startswith("k=0, memory omitted") for entry in key_of(figure))
+    assert "memory" not in text_named(figure, "subtitle")
 
 
 def test_spectrum_names_each_k_that_it_omits(make_run):
