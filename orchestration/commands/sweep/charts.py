@@ -304,7 +304,10 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     ]
     top = max(tops, default=1.0)
     if means and top > LOG_RATIO * max(means):
-        axes.set(yscale="log", ylim=(min(means) / 3, top * 2), ylabel="Latency (ms, log scale)")
+        # These include the overloaded configurations, which may have a low median.
+        values = (shown.value for each in configurations for shown in measured_ms(each).values())
+        bottom = min(filter(None, values)) / 2
+        axes.set(yscale="log", ylim=(bottom, top * 2), ylabel="Latency (ms, log scale)")
     else:
         axes.set(ylim=(0, 1.14 * top), ylabel="Latency (ms)")
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))

@@ -122,6 +122,12 @@ def _unexplained(figure, texts):
 
 def _faults_of_axes(figure):
     for axes in figure.axes:
+        in_data = [line for line in axes.lines if line.get_transform() is axes.transData]
+        for line in in_data:
+            points = axes.transData.transform(line.get_xydata())
+            is_inside = all(axes.bbox.padded(1).contains(*point) for point in points)
+            if not (line.get_clip_on() or is_inside):
+                yield "a point lies outside its axes"
         is_latency = "latency" in axes.get_ylabel().lower()
         if is_latency and axes.get_yscale() == "linear" and axes.get_ylim()[0] != 0:
             yield "a linear latency axis does not start at zero"
