@@ -143,7 +143,7 @@ def test_class_watches_what_the_teacher_does_in_locusts_tab(tool, new_page):
         expect(student.get_by_role("button")).to_have_count(0)
         teacher.get_by_role("button", name="Edit").click()
         expect(teacher.locator("[name=rate]")).to_have_value("50")
-        expect(teacher.locator("[name=writeQuorum]")).to_have_value("2")
+        expect(teacher.locator("[name=writeQuorum]")).to_have_attribute("placeholder", "now 2")
 
 
 @pytest.mark.parametrize("width", [1280, 390])

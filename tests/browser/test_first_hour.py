@@ -521,6 +521,6 @@ def test_help_names_locust_and_fastapi_and_has_a_form_for_one_screen(tool):
     assert re.search("Locust.*FastAPI", " ".join(tool.run("--help").stdout.splitlines()[:4]))
     short, full = (tool.run("sweep", option).stdout for option in ("-h", "--help"))
     assert len(short.splitlines()) <= 24 < len(full.splitlines())
-    assert "quorumeter sweep -f locustfile.py" in short
+    assert "quorumeter sweep --workload lab" in short
     listing = subprocess.check_output([sys.executable, "-m", "nox", "-l"], cwd=ROOT, text=True)
     assert re.findall(r"^[-*] (\w+)", listing, re.MULTILINE)[:3] == ["sweep", "web", "tests"]

@@ -193,6 +193,13 @@ def test_followers_are_those_that_the_leader_has_links_to():
     assert KvProtocol(URL).followers(ask) == ["http://follower"]
 
 
+def test_the_quorum_is_the_one_that_the_leader_reports():
+    def ask(call):
+        return {"/admin/quorum": {"write_quorum": 3, "followers": 5}}[call.path]
+
+    assert KvProtocol(URL).leader_quorum(ask) == 3
+
+
 def test_a_retry_has_the_key_of_its_write():
     """So that the store counts both as one."""
     sent = KvProtocol(URL).connection().send(Write("a", "1", "once"))

@@ -93,7 +93,7 @@ def test_advice_has_the_bound_in_its_table_and_only_counts_in_its_chart():
     assert "2 of 57" in page.table.rows[1]
     assert "| zone failure | ≤ 28% |" in memo_text(page)
     labels = [text.get_text() for text in page.chart.draw().axes[1].texts]
-    assert "2 of 57" in labels
+    assert "2 of 57 lost data" in labels
 
 
 def test_labels_of_the_chart_are_beside_its_bars():
@@ -103,7 +103,7 @@ def test_labels_of_the_chart_are_beside_its_bars():
     assert not any(
         label.get_window_extent().overlaps(bar.get_window_extent()) for bar in axes.patches
     )
-    assert label.get_text() == "1 of 12\n12 forced"
+    assert label.get_text() == "1 of 12 lost data\n12 forced"
 
 
 def test_harmless_faults_do_not_dilute_the_loss_events():

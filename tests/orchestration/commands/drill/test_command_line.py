@@ -83,7 +83,7 @@ def test_wrong_arguments_are_refused_in_one_line(arguments, message, capsys):
     ("options", "phrases"),
     [
         ([], ["50 writes/s", "Ctrl-C", "24 h.", "and 36 MB to the local", "causes no failover"]),
-        (["--trigger", "./kill.sh", "--duration", "150"], ["150 s.", "command once: ./kill.sh"]),
+        (["--trigger", "./kill.sh", "--duration", "150"], ["150 s.", "once:\n  ./kill.sh"]),
         (["--trigger", "x", "--times", "5", "--duration", "90m"], ["90 min.", "command 5 times"]),
     ],
 )
