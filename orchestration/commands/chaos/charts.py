@@ -43,7 +43,7 @@ def draw_losses(
         bars = axes.barh(names, [100] * len(outcomes), 0.6, color=PALE, label="all failovers")
         percents = [100 * outcome.losing / max(outcome.faults, 1) for outcome in outcomes]
         if any(percents):
-            axes.barh(names, percents, 0.6, color=VERMILLION, label="lost acknowledged writes")
+            axes.barh(names, percents, 0.6, color=VERMILLION, label="failovers with data loss")
         texts = [_loss_label(plan, outcome) for outcome in outcomes]
         labels = axes.bar_label(bars, texts, padding=8, annotation_clip=False)
         for label, outcome in zip(labels, outcomes, strict=True):
@@ -181,7 +181,7 @@ def response_times(run: ChaosRun, fault: str) -> Curves:
 def _draw_lost(axes: Axes, points: Sequence[tuple[float, float]]) -> None:
     """Hatch the writes that the old leader acknowledged and that were lost in the failover."""
     times_s, writes = zip(*points, strict=True)
-    label = "acknowledged, then lost"
+    label = "acknowledged at k=0, then lost"
     axes.fill_between(times_s, writes, hatch="///", fc="white", ec=VERMILLION, lw=0, label=label)
 
 
