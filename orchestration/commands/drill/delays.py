@@ -28,9 +28,11 @@ class Delays:
     def add(self, attempt: Attempt) -> None:
         """Take the next attempt, in the order in which they ended.
 
-        Whatever its outcome, a write has hung if a much later one was acknowledged before it ended.
+        A write has hung if a much later one was acknowledged before it ended. The time of a new
+        connection's write includes its login, so a success shows only that it was slow.
         """
-        has_hung = attempt.start_ns + MIN_STALL_NS < self._newest_start_ns
+        is_overtaken = attempt.start_ns + MIN_STALL_NS < self._newest_start_ns
+        has_hung = is_overtaken and not (attempt.is_fresh and attempt.is_ok)
         if attempt.is_ok:
             self._newest_start_ns = max(self._newest_start_ns, attempt.start_ns)
         if attempt.node is None:

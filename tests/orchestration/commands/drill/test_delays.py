@@ -56,3 +56,12 @@ def test_restart_has_the_same_address_and_began_in_the_outage(
     run.add(Start(NEW, address, start_s * S))
     summary = summarise(run)
     assert (summary.failovers, summary.outages[0].new_server) == (failovers, NEW * failovers)
+
+
+@pytest.mark.parametrize(("outcome", "delays"), [("ok", 0), ("unknown", 1)])
+def test_slow_login_after_an_outage_is_no_hung_connection(outcome, delays, tmp_path):
+    simulation = Simulation([Incident(steady_s=80)], warmup_s=20)
+    symptom = None if outcome == "ok" else "refused"
+    simulation._add(ns(23.98), outcome, NEW, symptom=symptom, end_ns=ns(25.41), is_fresh=True)
+    simulation.writes.sort()
+    assert len(summarise(simulation.save(tmp_path)).delays) == delays
