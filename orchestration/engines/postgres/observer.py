@@ -80,9 +80,11 @@ WHERE name = 'synchronous_commit'
 WAITING_COMMITS = "SELECT pid, query_start FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 # A commit that is still waiting after this long counts as blocked.
 BLOCKED_S = 2.0
+# Spaces and comments. Tools such as sqlc put a comment before each statement.
+BEFORE_KEYWORD = r"^(?:\s|--[^\n]*\n|/\*(?:[^*]|\*+[^*/])*\*+/)*"
 # After the time and the next transaction ID, the columns are those of `SessionGroup`. The text of
 # a statement can contain secrets, and stays on the server.
-SESSIONS = r"""
+SESSIONS = rf"""
 SELECT extract(epoch FROM now())::float8, txid_snapshot_xmax(txid_current_snapshot()),
   coalesce(usename, ''), coalesce(datname, ''), coalesce(host(client_addr), ''), application_name,
   count(*), count(*) FILTER (WHERE state <> 'idle'),
@@ -91,13 +93,13 @@ SELECT extract(epoch FROM now())::float8, txid_snapshot_xmax(txid_current_snapsh
   count(*) FILTER (WHERE is_active AND (writes OR ends)),
   count(*) FILTER (WHERE is_active AND state = 'idle' AND (writes OR ends)),
   count(*) FILTER (WHERE is_active AND writes) > 0
-FROM pg_stat_activity, to_timestamp({since}) AS since, LATERAL (
+FROM pg_stat_activity, to_timestamp({{since}}) AS since, LATERAL (
   SELECT greatest(state_change, xact_start) > since AS is_active,
-    backend_xid IS NOT NULL OR query ~* '^\s*(insert|update|delete|merge)\M' AS writes,
-    query ~* '^\s*(commit|end)\M' AS ends
+    backend_xid IS NOT NULL OR query ~* '{BEFORE_KEYWORD}(insert|update|delete|merge)\M' AS writes,
+    query ~* '{BEFORE_KEYWORD}(commit|end)\M' AS ends
 ) AS signs
 WHERE backend_type = 'client backend' GROUP BY 3, 4, 5, 6
-"""
+"""  # noqa: S608 - only a constant is inserted
 SAMPLE_S = 0.02
 
 

@@ -24,13 +24,13 @@ from orchestration.commands.estimate.report import EstimateRun, document
 from orchestration.commands.estimate.results import Activity, Waits, estimate_costs, waits
 from orchestration.config.links import parse_links
 from orchestration.engines.base import faults
-from orchestration.engines.interface.observer import Listing, Selection
+from orchestration.engines.interface.observer import Listing, Selection, SessionGroup
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres import attached as postgres
-from orchestration.engines.postgres.observer import WatchedPostgres
+from orchestration.engines.postgres.observer import SESSIONS, WatchedPostgres
 from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.errors import UsageError
 from tests.orchestration.clusters import cluster_of, described
@@ -730,6 +730,26 @@ def test_asynchronous_commits_are_counted_and_named(cluster, estimate):
     assert estimated_waits["quorums"][0]["waiting_most"] > 5
     assert "probably have synchronous_commit = off" in estimated_waits["warnings"][-1]
     assert "synchronous_commit is off in database template1" in stderr
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_write"),
+    [
+        ("-- name: DeleteKey :exec\nDELETE FROM quorumeter.kv WHERE false", True),
+        ("/* app=shop ** 2/3 */ -- second\r\n delete FROM quorumeter.kv WHERE false", True),
+        ("-- delete\nSELECT 1", False),
+        ("/* first */ SELECT '*/ delete'", False),
+    ],
+)
+def test_write_is_recognized_after_comments(cluster, statement, is_write):
+    import psycopg  # noqa: PLC0415 - slow to import
+
+    url = f"{cluster.leader_url}?application_name=commented"
+    with psycopg.connect(url, password=SECRET, autocommit=True) as connection:
+        connection.execute(statement)
+        rows = cluster._ask(cluster.leader_url, SESSIONS.format(since=0))
+    (group,) = (SessionGroup(None, *row[6:]) for row in rows if row[5] == "commented")
+    assert (group.has_write, group.committed) == (is_write, int(is_write))
 
 
 def test_contended_row_is_a_warning(cluster, estimate):
