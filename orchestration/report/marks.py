@@ -20,12 +20,13 @@ DIRECTIONS: Final = {
     UNRELIABLE: "inconclusive",
 }
 LEGEND: Final = (
-    "Latency in ms, with its 95% confidence margin (±) or interval. A value with * is an upper "
-    "bound, one with ^ is a lower bound, and one with ? is inconclusive. A dash means too few "
-    "samples."
+    "Latency in ms, with its 95% confidence margin (±) or interval. A latency with * is an upper "
+    "bound, one with ^ is a lower bound, and one with ? is inconclusive. A marked difference can "
+    "err in either direction. A dash means too few samples."
 )
-# It replaces the causes of that mark if they do not affect the answer.
-UPPER_BOUND: Final = Caution("An upper bound, which includes CPU contention or lag.", mark=TOO_HIGH)
+# It replaces the causes of that mark if they do not affect the answer. Differences get the
+# mark too, and are no upper bounds.
+BUSY_MACHINE: Final = Caution("This includes CPU contention or lag.", mark=TOO_HIGH)
 ORIGINS: Final = {
     "derived": "These values are derived. With --quick, only k=0 was run, and each other k adds "
     "the time to the k-th acknowledgment.",

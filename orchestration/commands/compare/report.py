@@ -39,7 +39,7 @@ from orchestration.report.document import (
     Terms,
     words,
 )
-from orchestration.report.marks import UPPER_BOUND, cautions, origin_notes
+from orchestration.report.marks import BUSY_MACHINE, cautions, origin_notes
 from orchestration.report.markup import literal, plain
 from orchestration.report.sections import PERCENTILES, name_column
 from orchestration.runs.records import response_histogram
@@ -233,7 +233,7 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
             places.append((place, value))
     marked = cautions(places, runs["NEW"].manifest.engine)
     if not marked and any(_doubtful(row, side) for row in _main_rows(comparison) for side in runs):
-        marked = [UPPER_BOUND]
+        marked = [BUSY_MACHINE]
     yield from marked
     yield from origin_notes(_figure(row, side) for row in comparison.rows for side in runs)
     yield from map(Caution, comparison.warnings)

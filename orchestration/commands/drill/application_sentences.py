@@ -26,6 +26,12 @@ def downtime(result: ApplicationResult | RequestResult) -> str:
     return seconds_span([least_s, most_s]) if least_s else f"at most {seconds(most_s)}"
 
 
+def is_range(result: ApplicationResult) -> bool:
+    """Whether `downtime` shows both ends of the interval."""
+    least_s, most_s = result.downtime_at_least_s, result.downtime_at_most_s
+    return least_s > 0 and most_s is not None and most_s - least_s > NOTICEABLE_S
+
+
 def errors(app: ApplicationResult) -> str:
     if app.downtime_at_most_s is None:
         return f"at least {app.errors:,}" if app.errors else "none seen"

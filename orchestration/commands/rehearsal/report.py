@@ -75,7 +75,7 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
         judgements=[_judgement(summary)],
         sentence=summary.sentence,
         table=Table(look="words", columns=columns),
-        warnings=[*_warnings(run, summary)],
+        warnings=[*_warnings(run, summary), *sentences.explain_ranges(faults)],
         blocks=[*_blocks(run, summary, caption)],
         details=[
             Terms(heading="Faults", terms={fault.fault: MEANINGS[fault.fault] for fault in faults}),

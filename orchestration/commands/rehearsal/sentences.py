@@ -1,6 +1,6 @@
 """What a rehearsal has shown, in words."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orchestration.commands.drill import application_sentences
@@ -76,7 +76,7 @@ def application_downtime(result: FaultResult) -> str:
             return f"{count(len(result.exited_processes), 'process')} exited"
         return f"exited with code {result.app_exit_code}"
     if result.outcome == "not-recovered":
-        within = f" within {result.waited_s:.0f} s" if result.waited_s else ""
+        within = f" in the {result.waited_s:.0f} s after the outage" if result.waited_s else ""
         return f"did not recover{within}: {_remaining_trouble(result)}"
     if app is None or result.outcome == "inconclusive":
         least_s = app.downtime_at_least_s if app and not app.is_recovered else 0
@@ -92,12 +92,34 @@ def _duration(app: ApplicationResult) -> str:
         return "none"
     if most_s is not None and not (app.downtime_s or app.errors or app.unknown_responses):
         return f"none seen (at most {seconds(most_s)})"
-    is_one_gap = app.kinds[0].is_frequent and not any(kind.relapses for kind in app.kinds)
-    if most_s is None or not app.kinds[0].downtime_s or not is_one_gap:
+    if most_s is None or not _is_one_gap(app):
         return application_sentences.downtime(app)
     if most_s - app.downtime_s > application_sentences.NOTICEABLE_S:
         return f"{seconds(app.downtime_s)} (at most {seconds(most_s)})"
     return seconds(app.downtime_s)
+
+
+def _is_one_gap(app: ApplicationResult) -> bool:
+    longest = app.kinds[0]
+    has_relapses = any(kind.relapses for kind in app.kinds)
+    return longest.is_frequent and longest.downtime_s > 0 and not has_relapses
+
+
+def explain_ranges(faults: Sequence[FaultResult]) -> Iterator[Caution]:
+    if any(map(_begins_below_outage, faults)):
+        yield Caution(
+            "The lower end of a range is how long requests were seen to fail. With few requests, "
+            "that is less than the database's downtime.",
+            mark="Note:",
+        )
+
+
+def _begins_below_outage(result: FaultResult) -> bool:
+    """Whether the application's downtime is shown as a range that begins below the database's."""
+    app = result.application
+    if result.outcome != "recovered" or app is None or not application_sentences.is_range(app):
+        return False
+    return app.downtime_at_least_s < (result.downtime_s or 0) and not _is_one_gap(app)
 
 
 def _remaining_trouble(result: FaultResult) -> str:

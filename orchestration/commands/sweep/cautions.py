@@ -136,7 +136,7 @@ def _marks(
             yield Caution(suggest(run, configurations).as_sentences(), mark="Note:")
     else:
         yield from dict.fromkeys(
-            marks.UPPER_BOUND if each.mark == TOO_HIGH else each for each in warnings
+            marks.BUSY_MACHINE if each.mark == TOO_HIGH else each for each in warnings
         )
     if summary.outcome.has(Status.BUSY_MACHINE):
         yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)

@@ -91,7 +91,7 @@ def _describe_match(run: Run, trials: Sequence[TrialRow]) -> str:
         elif engine.serves_http_users and wording.is_attached(run.manifest):
             why = "other clients may have been writing"
         else:
-            why = "the workload has its own"
+            why = "the workload does not use the test keys"
         return (
             f"{who} reached the {engine.leader_noun}'s log position {when} (no data was "
             f"compared, because {why})"

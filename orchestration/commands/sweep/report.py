@@ -199,7 +199,7 @@ def method(run: Run) -> Terms:
         "from how much the trials differ, and a difference compares the trials of a block. No "
         "interval covers a stall that is too rare for this run to meet.",
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
-        "Tables": f"{LEGEND} A marked difference can err in either direction.",
+        "Tables": LEGEND,
     }
     if run.manifest.settings.workload == "seed":
         terms["Headline"] = (

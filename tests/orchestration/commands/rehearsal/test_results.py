@@ -100,7 +100,21 @@ def test_table_says_what_still_fails(tmp_path, share, down_s, text):
     kind = replace(kind, failing_share=share, downtime_at_least_s=down_s)
     application = replace(result.application, kinds=[kind])
     result = replace(result, drill=replace(result.drill, application=application))
-    assert sentences.application_downtime(result) == f"did not recover within 25 s: {text}"
+    assert (
+        sentences.application_downtime(result)
+        == f"did not recover in the 25 s after the outage: {text}"
+    )
+
+
+@pytest.mark.parametrize(("least_s", "notes"), [(4.8, 1), (5.5, 0)])
+def test_range_that_begins_below_the_outage_is_explained(tmp_path, least_s, notes):
+    (result,) = results.read(save(tmp_path, {"crash": Behavior()})).faults
+    kinds = [replace(kind, is_frequent=False) for kind in result.application.kinds]
+    ends = {"downtime_at_least_s": least_s, "downtime_at_most_s": 6.6}
+    application = replace(result.application, kinds=kinds, **ends)
+    result = replace(result, drill=replace(result.drill, application=application))
+    assert sentences.application_downtime(result) == f"{least_s:.2f} to 6.60 s"
+    assert len([*sentences.explain_ranges([result])]) == notes
 
 
 @pytest.mark.parametrize(
@@ -398,7 +412,8 @@ def test_each_fault_is_reported_with_its_own_figures(tmp_path):
         "did not recover from 1 of 3 faults. A requirement was not met in read-only and dead-host.",
         "| crash | 5.10 s | 7.10 s | all 200 stored |",
         "| read-only | 5.10 s | 9.10 s | 3 of 200 lost, 1 of 200 stored twice |",
-        "| dead-host | 5.10 s | did not recover within 25 s: every `POST /orders` fails |",
+        "| dead-host | 5.10 s | did not recover in the 25 s after the outage: every "
+        "`POST /orders` fails |",
         "read-only: The database lost 10 of the rehearsal's own writes.",
         "read-only: 3 of 200 acknowledged `POST /orders` did not reach `orders`, such as `first`",
         "read-only: 1 `POST /orders` reached `orders` twice, such as `second`.",
