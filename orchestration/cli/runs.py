@@ -270,6 +270,7 @@ def advise(
     conditions = Conditions(
         failures_per_year=failures_per_year,
         writes_per_s=writes_per_s or in_file.rate_per_s,
+        is_scenarios_rate=bool(in_file.rate_per_s and not writes_per_s),
         requirements=tuple(limit for text in require if text for limit in parse(text, "--require")),
     )
     return advise_command.run(runs, out, conditions, in_file, is_quiet=is_quiet, is_json=is_json)

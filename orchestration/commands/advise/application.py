@@ -67,7 +67,7 @@ def answers(option: Option, advice: Advice, next_runs: NextRuns) -> Answers:
 
 def _load(option: Option, measured: Option, advice: Advice, next_runs: NextRuns) -> LoadAnswer:
     if next_runs.subject.application is None:
-        return LoadAnswer(text="Not known. Run `quorumeter sweep` with its locustfile (`-f`).")
+        return LoadAnswer(text="Not known. Run `quorumeter sweep -f FILE` with its locustfile.")
     if not (measured.load or measured.sustained):
         return LoadAnswer(text="Not known, because the sweep did not include this k.")
     own, stated = advice.workloads[option.engine], advice.conditions.writes_per_s

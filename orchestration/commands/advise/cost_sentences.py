@@ -134,15 +134,18 @@ def _slower_commits(measured: Option, added: Figure, advice: Advice) -> Iterator
         yield from of_estimate.slower_commits(estimate.wait_ms, estimate.consequences)
         if estimate.consequences.among:  # it has measured that case itself
             return
-    if measured.engine in advice.equal_links:
+    has_spare = measured.k < (measured.candidates or measured.followers)
+    if measured.engine in advice.equal_links or not has_spare:
         return
     without = f"If the fastest {recorded_engine(measured.engine).follower_noun} fails"
-    for higher in advice.options_of(measured.engine):
-        if higher.k == measured.k + 1 and (slower := main_cost(higher, advice)).added:
-            if slower.is_overloaded:
-                yield f"{without}, it can be overloaded, as k={higher.k} was."
-            elif capacity.is_much_slower(slower.added.bounds.least, added.value):
-                yield f"{without}, it can reach {_in_ms(slower.added, sign=True)}."
+    costs = {each.k: main_cost(each, advice) for each in advice.options_of(measured.engine)}
+    slower = costs.get(measured.k + 1)
+    if slower is None or slower.added is None:
+        yield f"{without}, it can be higher; that was not measured."
+    elif slower.is_overloaded:
+        yield f"{without}, it can be overloaded, as k={measured.k + 1} was."
+    elif capacity.is_much_slower(slower.added.bounds.least, added.value):
+        yield f"{without}, it can reach {_in_ms(slower.added, sign=True)}."
 
 
 def _is_capacity_measured(option: Option, advice: Advice) -> bool:

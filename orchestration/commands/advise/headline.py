@@ -129,9 +129,11 @@ def _why_none(advice: Advice) -> str:
     losing = [setting_name(option, advice) for option in advice.refuted_options]
     if losing and not advice.conditions.requirements:
         return f"No k is recommended, because a drill lost data despite {series(losing)}."
+    has_weaker = any(option.answer == MET for option in advice.options)
+    candidate = "k that is at least today's" if has_weaker else "k"
     if advice.is_open:
-        return f"Whether any k {_needs(advice)} is still inconclusive."
-    return f"No k {_needs(advice)}."
+        return f"Whether any {candidate} {_needs(advice)} is still inconclusive."
+    return f"No {candidate} {_needs(advice)}."
 
 
 def _needs(advice: Advice, *, has_rate: bool = True) -> str:

@@ -49,7 +49,7 @@ def _latency(k: HiddenQuorum, option: Option, advice: Advice) -> Iterator[str]:
 
 def warnings(k: HiddenQuorum, option: Option, advice: Advice) -> Iterator[Caution]:
     if option.latency is None and k.can_sweep:
-        yield Caution("No latency was measured.", "Run `quorumeter sweep --attach`.")
+        yield Caution("No latency was measured.", "Run `quorumeter sweep --attach URL`.")
     if k.setting and len(advice.runs) > 1:
         yield Caution(
             f"The runs cannot show whether {k.setting} changed between them.",

@@ -13,9 +13,10 @@ from orchestration.text import count, series
 
 def least_quorum(options: Sequence[Option], advice: Advice) -> int:
     """Only a requirement or a measured overload permits a lower k than is in force."""
+    may_lower = advice.conditions.requirements and not advice.conditions.only_thresholds
     for option in options:
         if option.k == advice.in_force.get(option.engine):
-            return 0 if advice.conditions.requirements or option.sustains == MISSED else option.k
+            return 0 if may_lower or option.sustains == MISSED else option.k
     return 0
 
 

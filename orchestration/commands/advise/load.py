@@ -8,13 +8,21 @@ from msgspec.structs import replace
 
 from orchestration.commands.advise.evidence import LATENCIES
 from orchestration.commands.advise.joining import why_other_workload
-from orchestration.commands.advise.summary import MISSED, Advice, Load, Option, OwnWorkload
+from orchestration.commands.advise.summary import (
+    MISSED,
+    Advice,
+    Conditions,
+    Load,
+    Option,
+    OwnWorkload,
+)
 from orchestration.commands.saturate.results import SearchRun, rate_in_words
 from orchestration.config.limits import format_quorums
 from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.validity import with_headline
+from orchestration.load.contract.behavior import merged_runs
 from orchestration.report.markup import code
 from orchestration.runs.records import Run
 from orchestration.text import exact, plural, shortened
@@ -32,8 +40,18 @@ def is_users_own(run: Run) -> bool:
     return run.manifest.custom is not None and not run.manifest.custom.is_built_in
 
 
-def requests_per_task(*runs: Run) -> float | None:
-    """Return None unless one of these runs had scheduled tasks."""
+def requests_per_task(runs: Sequence[Run], conditions: Conditions) -> float | None:
+    """Return None unless the user's rate counts tasks."""
+    if scheduled := _per_scheduled_task(runs):
+        return scheduled
+    if not conditions.is_scenarios_rate:
+        return None
+    mixes = [row.behavior.mix for run in runs for row in run.rows if row.behavior]
+    tasks = merged_runs(task for mix in mixes for task in mix.values())
+    return sum(tasks.requests.values()) / tasks.runs if tasks.runs else None
+
+
+def _per_scheduled_task(runs: Sequence[Run]) -> float | None:
     rows = [row for run in runs for row in run.rows if row.tasks and row.status != "saturated"]
     rows = rows or [row for run in runs for row in run.rows if row.tasks]
     tasks = sum(row.tasks.total for row in rows if row.tasks)
@@ -48,12 +66,14 @@ def load_of(configuration: Configuration, per_task: float | None) -> Load:
     return Load(rate, configuration.kept_up, is_closed=True)
 
 
-def deciding_sweep(newest_first: Sequence[Run], rate_per_s: float) -> Run | None:
+def deciding_sweep(newest_first: Sequence[Run], conditions: Conditions) -> Run | None:
     """Return the newest sweep of the newest workload that shows whether k sustains a rate.
 
     A sweep does not count if a newer one fell behind at the same or a lower load. If none shows
     it, but some fell behind at higher rates, the newest one that kept up still has a cost.
     """
+    if not (rate_per_s := conditions.writes_per_s):
+        return None
     own = [run for run in newest_first if is_users_own(run)]
     fell_behind_at, steady = math.inf, []
     for run in own:
@@ -61,7 +81,7 @@ def deciding_sweep(newest_first: Sequence[Run], rate_per_s: float) -> Run | None
         synchronous = next((each for each in configurations if each.k), None)
         if synchronous is None or why_other_workload(run, own[0]):
             continue
-        load = load_of(synchronous, None)
+        load = load_of(synchronous, requests_per_task([run], conditions))
         if load.has_fallen_behind and load.rate <= rate_per_s:
             return run
         if load.kept_up == "yes" and load.rate < fell_behind_at:

@@ -193,6 +193,7 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
     if policy.k:
         guarantee = filter(None, [*_guarantees(policy), runbook.safe_failover])
         shown.append(prose("Data loss (RPO)", guarantee, runbook.conditions))
+        shown.append(prose("Stale reads", [_current_reads(policy)]))
     if not policy.is_existing:
         shown.append(prose("Downtime (RTO)", [_availability(policy), *runbook.downtime_notes]))
     return shown, [
@@ -247,6 +248,14 @@ def _guarantees(policy: Policy) -> Iterator[str]:
     yield f"It also survives the failure of {whole_zone}."
     if exposed := [code(name) for name in follower_names if not policy.survives_zone_of(name)]:
         yield f"That no longer holds after a failover to {series(exposed, 'or')}."
+
+
+def _current_reads(policy: Policy) -> str:
+    leader, follower = policy.engine.leader_noun, policy.engine.follower_noun
+    return (
+        f"k alone does not make a {follower}'s reads current: a read is sure to see an "
+        f"acknowledged write only on the current {leader}, or on a {follower} that has applied it."
+    )
 
 
 def _availability(policy: Policy) -> str:

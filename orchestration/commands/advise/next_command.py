@@ -11,6 +11,7 @@ from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import samples_for
 from orchestration.commands.advise.cost import latencies_of
+from orchestration.commands.advise.in_force import least_quorum
 from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import UNKNOWN, Advice, Option
@@ -47,7 +48,8 @@ def option_to_drill(advice: Advice, engine: str) -> Option | None:
         if option.engine == engine:
             return option
     options = advice.options_of(engine)
-    return next((option for option in options if option.quorum and option.answer == UNKNOWN), None)
+    eligible = [option for option in options if option.k >= least_quorum(options, advice)]
+    return next((option for option in eligible if option.quorum and option.answer == UNKNOWN), None)
 
 
 class NextRuns(NamedTuple):
@@ -82,13 +84,15 @@ class NextRuns(NamedTuple):
     def for_rehearsal(self, k: int) -> str:
         subject, custom = self.subject, self.subject.application
         if subject.engine not in rehearsal.ENGINES:
-            return "run `quorumeter drill` at this k, with the application's locustfile (`-f`)"
+            return "run `quorumeter drill URL -f FILE` at this k, with the application's locustfile"
         for run in subject.own_rehearsals:
             if run.k == k and (command := repeatable(run.command, "rehearse")):
                 return f"run {code(shell.join(shell.with_options(command, {'--faults': None})))}"
         swept = repeatable(self.sweep.manifest.command, "sweep") if self.sweep else None
         if custom is None or swept is None:
-            return f"run `quorumeter rehearse --k {k}` with the application's `--app` and `-f`"
+            return (
+                f"run `quorumeter rehearse --engine {subject.engine} --k {k} --app COMMAND -f FILE`"
+            )
         options = {"--engine": subject.engine, **workload_options(custom)}
         if not custom.app:  # it ran elsewhere, but a rehearsal must start it on this machine
             options |= {"--app": "COMMAND", "--host": "LOCAL_URL"}
@@ -129,10 +133,10 @@ class NextRuns(NamedTuple):
             return f"not measured; {self._on_hidden(hidden, 'sweep')}"
         if self.subject.estimate:  # it would outrank a local or a synthetic sweep
             manager = self.subject.estimate.revealed.manager
-            option = " with `--set-quorum`" if manager and not service_named(manager) else ""
+            option = " --set-quorum CMD" if manager and not service_named(manager) else ""
             return (
-                "not measured by the estimate; in staging, run `quorumeter sweep --attach`"
-                f"{option}, and pass its folder to `advise`"
+                "not measured by the estimate; in staging, run `quorumeter sweep --attach URL"
+                f"{option}`, and pass its folder to `advise`"
             )
         return "not measured; run `quorumeter sweep`"
 
@@ -161,7 +165,7 @@ class NextRuns(NamedTuple):
         if self.sweep and self.sweep.rows[0].users:
             changes["--users"] = None
             if rate_noun(self.sweep.manifest) == "task":
-                how += ", which counts tasks from then on"
+                how += ", counted in tasks"
         return self._repeat_sweep(how, changes)
 
     def for_limit(self) -> str:
@@ -213,7 +217,7 @@ class NextRuns(NamedTuple):
     def _on_hidden(hidden: HiddenQuorum, command: str) -> str:
         if command == "chaos" or not hidden.can_sweep:
             return f"`{command}` cannot run on this cluster"
-        return f"run {code(shell.join(['quorumeter', command, '--attach']))}"
+        return f"run {code(shell.join(['quorumeter', command, '--attach', 'URL']))}"
 
     def _run(self, name: str, quorums: Sequence[int], more: Mapping[str, object]) -> str:
         """Return a clause with another command on the cluster of the sweep, if that was local."""

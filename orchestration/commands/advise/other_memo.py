@@ -7,6 +7,7 @@ from typing import Final
 from orchestration.commands.advise.history import history_of, origins_of
 from orchestration.commands.advise.selection import Selection, Why, select
 from orchestration.commands.advise.stored import AnyRun, origin_of
+from orchestration.commands.advise.summary import Conditions
 
 ELSEWHERE: Final = frozenset({Why.OTHER_CLUSTER, Why.UNPROVEN_CLUSTER})
 
@@ -27,7 +28,7 @@ def newer_run_elsewhere(newest_first: Mapping[Path, AnyRun], selection: Selectio
 
 
 def runs_for_memo_on(
-    wanted: Path, newest_first: Mapping[Path, AnyRun], rate_per_s: float | None
+    wanted: Path, newest_first: Mapping[Path, AnyRun], conditions: Conditions
 ) -> list[Path]:
     """Return the runs of a memo on this run's cluster, oldest first; none without such a memo."""
     origins = origins_of(newest_first)
@@ -37,7 +38,7 @@ def runs_for_memo_on(
         for path, origin in origins.items()
         if origin.engine == origins[wanted].engine and (origin in history or not origin.url)
     }
-    subjects, skipped = select(candidates, is_named=False, rate_per_s=rate_per_s)
+    subjects, skipped = select(candidates, is_named=False, conditions=conditions)
     if not subjects or (wanted in skipped and skipped[wanted].why in ELSEWHERE):
         return []
     return [path for path in reversed(candidates) if path not in skipped]

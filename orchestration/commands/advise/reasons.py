@@ -35,7 +35,7 @@ from orchestration.commands.drill import sentences
 from orchestration.commands.saturate.results import rate_in_words
 from orchestration.config.limits import MOST_KILLS_PER_K
 from orchestration.config.quantities import Unit
-from orchestration.config.rehearsal import WRITE_QUANTITIES
+from orchestration.config.rehearsal import ENGINES, WRITE_QUANTITIES
 from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
@@ -185,14 +185,17 @@ class Reasons:
             why = sustained.why if sustained else "not measured"
             return "; ".join(filter(None, [why, next_runs.for_rate(measured.k, requirement.limit)]))
         if quantity in {APP_DOWNTIME, APP_ERRORS}:
-            return "not measured on your cluster; drill this k with a locustfile (`-f`)"
+            return "no drill of your cluster had this k and a locustfile (`-f`)"
         if quantity in {LOST, LOST_SPAN, APP_LOST, FURTHER_LOSSES} and self._option.k == 0:
             return risk_without_quorum(self._option.hidden or 0)
         if quantity in WRITE_QUANTITIES:
-            remedy = "run `quorumeter rehearse` with this k"
-            return f"not measured; {remedy if self._option.k else 'that requires a k above 0'}"
+            if not self._option.k:
+                return "not measured; that requires a k above 0"
+            if self._option.engine not in ENGINES:
+                return "not measured, because `rehearse` does not support this engine"
+            return f"not measured; {next_runs.for_rehearsal(self._option.k)}"
         if self._option.engine in self._advice.existing and quantity != LOSS_EVENTS:
-            return "not measured on your cluster; run `quorumeter drill` with this k"
+            return "no drill of your cluster has measured it at this k"
         return self.not_tested()
 
     def how_to_decide(self, requirement: Threshold, evidence: Evidence) -> Iterator[str]:

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 def document(advice: Advice, footnote: str, caption: Sequence[str] = ()) -> Document:
     decision = decide(advice)
-    memos = [memo.sections(option, advice) for option in advice.described_options]
+    memos = [memo.sections(option, advice) for option in _options_with_steps(advice)]
     evidence, *further = tables(advice)
     runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
     marks = cautions_of([main_cost(option, advice) for option in advice.options])
@@ -109,6 +109,15 @@ def memo_text(page: Document) -> str:
     return render_markdown(replace(page, blocks=[*page.blocks, *page.details]), has_charts=False)
 
 
+def _options_with_steps(advice: Advice) -> list[Option]:
+    """A suggested drill needs the steps to its k, even if that is not recommended yet."""
+    to_drill = _undrilled_option(advice)
+    if to_drill is None or to_drill in advice.described_options:
+        return advice.described_options
+    others = [option for option in advice.described_options if option.engine != to_drill.engine]
+    return [*others, to_drill]
+
+
 def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from map(Caution, advice.warnings)
     for option in advice.recommended_options:
@@ -140,6 +149,20 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
         yield from map(Caution, _reasons(advice))
         if not advice.refuted_options and any(len(option.drills) > 1 for option in advice.options):
             yield Caution("Every drill counts, however old it is.", drills.LEAVE_OUT)
+    yield from _before_drill(advice)
+
+
+def _before_drill(advice: Advice) -> Iterator[Caution]:
+    option = _undrilled_option(advice)
+    if option is None or option.hidden or option in advice.recommended_options:
+        return
+    runbook = runbook_of(policy_of(option, advice))
+    if runbook.configuration:
+        yield from map(Caution, runbook.cautions)
+        yield Caution(
+            f"The memo's steps lead to k={option.k}, which is not recommended yet.",
+            "Apply them in staging, and cause a failover during this drill.",
+        )
 
 
 def _about_setting(option: Option, advice: Advice) -> Iterator[Caution]:
@@ -182,7 +205,7 @@ def _how_to_measure_cost(name: str, cluster: ExistingCluster, options: list[Opti
         return f"Another k requires a visible {engine.follower_noun}."
     if engine.axis == "size":
         return "Here k follows from the number of members, which only a local sweep can vary."
-    sweep = "`quorumeter sweep --attach`"
+    sweep = "`quorumeter sweep --attach URL`"
     if service_named(cluster.manager):
         sweep = "" if is_swept else sweep
     elif engine.attached_acks:
@@ -193,18 +216,25 @@ def _how_to_measure_cost(name: str, cluster: ExistingCluster, options: list[Opti
         sweep += " with several values of `--k`"
         if engine.quorum_is_of == "cluster":
             sweep += " and a user that may change k"
-    commands = [*filter(None, [sweep, "`quorumeter estimate`" if engine.observer else ""])]
+    commands = [*filter(None, [sweep, "`quorumeter estimate URL`" if engine.observer else ""])]
     return f"Run {', or '.join(commands)}." if commands else "The service lets no run change k."
+
+
+def _undrilled_option(advice: Advice) -> Option | None:
+    """Return the k of an existing cluster that the next drill should test."""
+    refuted = {option.engine for option in advice.refuted_options}
+    for engine in advice.existing:
+        option = option_to_drill(advice, engine)
+        can_help = engine not in refuted and recorded_engine(engine).probe
+        if option and can_help and not (option.drills if option.hidden else option.is_drilled):
+            return option
+    return None
 
 
 def _drill_command(advice: Advice) -> str | None:
     """Return the command that tests a k, if no run has."""
-    refuted = {option.engine for option in advice.refuted_options}
-    for engine, cluster in advice.existing.items():
-        option = option_to_drill(advice, engine)
-        can_help = engine not in refuted and recorded_engine(engine).probe
-        if option and can_help and not (option.drills if option.hidden else option.is_drilled):
-            return cluster.drill_command
+    if undrilled := _undrilled_option(advice):
+        return advice.existing[undrilled.engine].drill_command
     for option in advice.recommended_options:
         relies_on_guarantees = (
             option.k > 0 and option.answer == MET and not option.is_tested_beyond_rehearsals

@@ -119,7 +119,7 @@ class _Advisor:
         swept = [*self._latencies.values()]
         main = main_configuration(swept, subject.sweep.manifest) if subject.sweep else None
         self._request = slowest_request(swept, main)
-        self._per_task = requests_per_task(*_benchmarks(subject))
+        self._per_task = requests_per_task(_benchmarks(subject), advice.conditions)
         self._waits = _estimated_waits(subject, self._ack)
         self._rates = _max_throughputs(subject, self._ack)
         self._breaches = [*limits.breaches(subject)]

@@ -53,6 +53,7 @@ from orchestration.commands.advise.stored import (
     hidden_quorum,
     origin_of,
 )
+from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import ChaosSummary, QuorumOutcome
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
@@ -178,14 +179,14 @@ def select(
     newest_first: Mapping[Path, AnyRun],
     *,
     is_named: bool,
-    rate_per_s: float | None = None,
+    conditions: Conditions | None = None,
     scenario: SweepRequest | None = None,
 ) -> Selection:
     """Raises `UsageError` if a run that the user has named cannot be used."""
     runs = _Runs(newest_first, is_named=is_named)
     subjects = _choose_subjects(runs, scenario)
     for subject in subjects:
-        _choose_runs(runs, subject, rate_per_s)
+        _choose_runs(runs, subject, conditions)
     return Selection(subjects, runs.skipped)
 
 
@@ -354,8 +355,8 @@ def _preferred(
 # --- Step 2: its runs -----------------------------------------------------------------------------
 
 
-def _choose_runs(runs: _Runs, subject: Subject, rate_per_s: float | None) -> None:
-    _choose_cost(runs, subject, rate_per_s)
+def _choose_runs(runs: _Runs, subject: Subject, conditions: Conditions | None) -> None:
+    _choose_cost(runs, subject, conditions)
     _choose_drills(runs, subject)
     if subject.hidden:
         _skip_local_runs(runs, subject)
@@ -365,7 +366,7 @@ def _choose_runs(runs: _Runs, subject: Subject, rate_per_s: float | None) -> Non
     _report_skipped_losses(runs, subject)
 
 
-def _choose_cost(runs: _Runs, subject: Subject, rate_per_s: float | None) -> None:
+def _choose_cost(runs: _Runs, subject: Subject, conditions: Conditions | None) -> None:
     """Use the sweep or estimate of the highest `_Quality`, and the newest of equal ones."""
     costs, latest = runs.costs(subject.engine), subject.latest_cost
     if latest is None:
@@ -379,8 +380,8 @@ def _choose_cost(runs: _Runs, subject: Subject, rate_per_s: float | None) -> Non
         and has_same_cluster(clusters_of_cost(run), clusters_of_cost(latest))
     ]
     deciding = None
-    if rate_per_s and len(alike) > 1:
-        deciding = deciding_sweep([run for run in alike if isinstance(run, Run)], rate_per_s)
+    if conditions and len(alike) > 1:
+        deciding = deciding_sweep([run for run in alike if isinstance(run, Run)], conditions)
     quality = partial(_quality, deciding=deciding)
     best = max(alike, key=quality) if len(alike) > 1 else latest
     for path, run in costs.items():

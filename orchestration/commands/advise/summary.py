@@ -48,6 +48,10 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
         of_scenario: the requirements that come from a scenario, and mean what they do in its sweep.
         breached_in_rehearsal: the scenario's other limits that a rehearsal above k=0 did not meet.
         undecided_in_rehearsal: those that it neither met nor missed.
+        only_thresholds: whether all requirements are a scenario's ``thresholds``, which never lower
+            today's k.
+        is_scenarios_rate: whether ``writes_per_s`` is a scenario's ``rate``, which counts the tasks
+            of a locustfile.
     """
 
     failures_per_year: float
@@ -57,6 +61,8 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
     of_scenario: tuple[str, ...] = ()
     breached_in_rehearsal: tuple[str, ...] = ()
     undecided_in_rehearsal: tuple[str, ...] = ()
+    only_thresholds: bool = False
+    is_scenarios_rate: bool = False
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):
@@ -358,8 +364,8 @@ class OwnWorkload(msgspec.Struct, frozen=True):
     Attributes:
         description: for example "the pgbench script tpcb-like".
         noun: the word for its requests, such as "transaction".
-        requests_per_task: only if a run scheduled the tasks of plain Locust users. Rates then count
-            tasks.
+        requests_per_task: only if a run scheduled the tasks of plain Locust users, or if the rate
+            is a scenario's. Rates then count tasks.
         is_built_in: whether it is one of pgbench's own scripts.
         is_sql: whether it ran in pgbench or a ``SqlUser``, and not through the application.
     """

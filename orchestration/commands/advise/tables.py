@@ -58,9 +58,10 @@ if TYPE_CHECKING:
 
 ANSWERS: Final = {MET: "yes", MISSED: "no", UNKNOWN: "inconclusive"}
 ASSESSMENTS: Final = {MET: "no loss seen", MISSED: "unsafe", UNKNOWN: "inconclusive"}
+UNPROTECTED: Final = "no: can lose data"
 TONES: Final[dict[str, Tone]] = {
     **dict.fromkeys((ANSWERS[MET], ASSESSMENTS[MET]), "good"),
-    **dict.fromkeys((ANSWERS[MISSED], ASSESSMENTS[MISSED]), "bad"),
+    **dict.fromkeys((ANSWERS[MISSED], ASSESSMENTS[MISSED], UNPROTECTED), "bad"),
     **dict.fromkeys((ANSWERS[UNKNOWN], ASSESSMENTS[UNKNOWN]), "doubtful"),
 }
 NOT_TESTED = "not tested"
@@ -137,11 +138,18 @@ def _evidence(advice: Advice) -> Table:
         heading = _chaos_heading(f"failovers with{space}data loss", advice)
         columns.append(Column(heading, [*map(losing_failovers, options)]))
     if advice.conditions.requirements or advice.rate_needed:
-        answers = [ANSWERS[_with_rehearsed_limits(option, advice)] for option in options]
+        answers = [_answer_in_words(option, advice) for option in options]
         columns.append(words(f"meets{space}requirements", answers, tones=TONES, rank=1))
     else:
         columns.append(_assessments(options))
     return Table(columns=_by_quorum(advice, columns), caption=caption, look="main")
+
+
+def _answer_in_words(option: Option, advice: Advice) -> str:
+    """A scenario's limits do not name the reason why k=0 misses them."""
+    if option.quorum == 0 and advice.conditions.needs_protection:
+        return UNPROTECTED
+    return ANSWERS[_with_rehearsed_limits(option, advice)]
 
 
 def _with_rehearsed_limits(option: Option, advice: Advice) -> Answer:

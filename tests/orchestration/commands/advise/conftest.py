@@ -2,11 +2,13 @@
 
 import json
 import re
+import shlex
 from typing import NamedTuple
 
+import click
 import pytest
 
-from orchestration.cli.main import run
+from orchestration.cli.main import cli, run
 from tests.orchestration.commands.advise.folders import Reports
 from tests.orchestration.engines.runbooks.memos import Memo
 
@@ -20,6 +22,15 @@ class Answer(NamedTuple):
     @property
     def k(self):
         return self.advice["chosen"].get("postgres")
+
+
+def check_suggested_commands(text):
+    """Each has only known options with their values, and an address if it requires one."""
+    for line in re.findall(r"(?:`|^)quorumeter ([^`\n]+)", text, flags=re.MULTILINE):
+        name, *words = shlex.split(line)
+        command = cli.get_command(click.Context(cli), name)
+        command.make_parser(click.Context(command)).parse_args([*words])
+        assert name not in {"drill", "estimate"} or re.search(r"URL|://", line), line
 
 
 @pytest.fixture
@@ -38,6 +49,7 @@ def answer(tmp_path, capsys, monkeypatch):
             code = run(["advise", "--out", ".", "--json", *arguments])
         out, err = capsys.readouterr()
         memo = Memo((tmp_path / "advice" / "summary.md").read_text("utf-8"))
+        check_suggested_commands(memo.answer)
         skipped = {"/".join(parts) for parts in re.findall(r"Skipped (\w+)[/\\](\d+)", err)}
         return Answer(code, json.loads(out), memo, skipped)
 

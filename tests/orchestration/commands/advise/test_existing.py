@@ -440,7 +440,7 @@ def test_latency_limit_on_an_estimate_names_a_sweep_that_would_be_used(reports, 
     reports.estimate()
     synthetic = reports.sweep(simulated_custom.PGBENCH)
     (why,) = answer("--require", "mean<1s").advice["options"][1]["why"]
-    assert why.endswith("sweep --attach` with `--set-quorum`, and pass its folder to `advise`")
+    assert why.endswith("sweep --attach URL --set-quorum CMD`, and pass its folder to `advise`")
     assert answer(synthetic, "--require", "mean<1s").code == 0
 
 

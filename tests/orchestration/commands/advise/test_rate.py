@@ -160,3 +160,32 @@ def test_a_chart_explains_confidence_intervals_only_if_it_has_any(reports, sweep
     assert (
         "95% confidence interval" in (folder / "added_latency.svg").read_text("utf-8")
     ) == has_intervals
+
+
+def closed_loop_of_long_tasks(reports):
+    """Each task sends five requests, so 50 requests/s are 10 tasks/s."""
+    mix = {"Customer.order": {"runs": 100, "requests": {"GET /products": 500}}}
+    reports.sweep(url="", row={"achieved_rate": 50.0, "behavior": {"mix": mix}})
+
+
+def scenario_with_rate(reports, rate):
+    path = reports.root / "shop.toml"
+    path.write_text(f'require = ["p95 < 1s"]\nload.rate = {rate}')
+    return f"--scenario={path}"
+
+
+def test_a_scenarios_rate_counts_tasks_even_after_a_closed_loop(reports, advise):
+    closed_loop_of_long_tasks(reports)
+    exit_code, text = advise(scenario_with_rate(reports, 30))
+    assert exit_code == ExitCode.UNKNOWN
+    assert "the sweep ran at only 10.0 tasks/s" in text
+    assert advise(scenario_with_rate(reports, 9))[0] == ExitCode.OK
+    exit_code, text = advise("--writes-per-s=30")
+    assert (exit_code, "30 requests/s" in text) == (ExitCode.OK, True)
+
+
+def test_a_later_closed_loop_does_not_hide_a_sweep_at_the_scenarios_rate(reports, advise):
+    scheduled(reports, 30)
+    closed_loop_of_long_tasks(reports)
+    exit_code, text = advise(scenario_with_rate(reports, 30))
+    assert (exit_code, "Yes, at your 30 tasks/s" in text) == (ExitCode.OK, True)

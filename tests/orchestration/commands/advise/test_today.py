@@ -225,3 +225,53 @@ def test_sweep_that_counted_more_standbys_than_the_estimate_gets_a_warning(repor
     reports.estimate(replicas=("s2",))
     reports.sweep()
     assert "counted only `s2`" in " ".join(answer().advice["warnings"])
+
+
+@pytest.mark.parametrize(
+    ("limits", "exit_code", "k"),
+    [
+        ('thresholds = ["mean < 1s"]', 0, 2),
+        ('require = ["mean < 1s"]', 0, 1),
+        ('require = ["errors < 1%"]\nthresholds = ["mean < 1s"]', 0, 1),
+    ],
+)
+def test_thresholds_of_a_scenario_do_not_lower_k(tmp_path, answer, limits, exit_code, k):
+    synthetic_sweep(tmp_path, having(2, "ANY 2 (*)"), (0, 1, 2))
+    (tmp_path / "ci.toml").write_text(limits)
+    found = answer("--scenario", "ci.toml")
+    assert (found.code, found.k) == (exit_code, k)
+
+
+def test_threshold_that_only_a_lower_k_meets_is_reported_as_missed(tmp_path, answer):
+    synthetic_sweep(tmp_path, having(2, "ANY 2 (*)"), (0, 1, 2))
+    means = [option["price"]["response_ms"]["mean"] for option in answer().advice["options"]]
+    (tmp_path / "ci.toml").write_text(f'thresholds = ["mean < {(means[1] + means[2]) / 2:.1f}ms"]')
+    found = answer("--scenario", "ci.toml")
+    assert (found.code, found.k) == (99, None)
+    assert found.memo.answer.startswith("# No k that is at least today's protects")
+    assert "k=1: it is weaker than today's k=2" in found.memo.answer
+
+
+@pytest.mark.parametrize("is_drilled", [True, False])
+def test_drill_at_another_k_comes_with_the_steps_to_it(tmp_path, reports, answer, is_drilled):
+    synthetic_sweep(tmp_path, having(2, "ANY 2 (*)") | {"cluster_id": "7"}, (0, 1, 2))
+    if is_drilled:
+        reports.drill(2, followers=2, **having(2, "ANY 2 (*)"))
+    found = answer("--require", "lost=0 and downtime<5s")
+    assert (found.code, found.k) == (2, None)
+    assert "steps lead to k=1, which is not recommended yet" in found.memo.answer
+    assert "quorumeter drill postgresql://" in found.memo.answer
+    assert "= 'ANY 1 (" in found.memo["Change"]
+    assert "synchronous_standby_names" in found.memo["Undo"]
+
+
+@pytest.mark.parametrize(
+    ("k", "quorums", "is_missing"), [(1, (0, 1), True), (1, (0, 1, 2), False), (2, (0, 2), False)]
+)
+def test_cost_without_the_fastest_follower_is_known_or_called_unmeasured(
+    tmp_path, answer, k, quorums, is_missing
+):
+    revealed = {"followers": 2, "settings": {"w": str(k + 1), "options": f"w={k + 1}"}}
+    synthetic_sweep(tmp_path, revealed, quorums, engine="mongodb")
+    cost = answer().memo.results["Cost"]
+    assert ("fastest secondary fails, it can be higher; that was not" in cost) is is_missing

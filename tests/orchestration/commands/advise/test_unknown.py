@@ -125,7 +125,7 @@ def test_loss_is_in_the_headline(reports, answer):
     result = answer()
     assert result.code == 99
     assert "A drill lost acknowledged writes." in result.memo.answer
-    assert "Run `quorumeter sweep --attach`" in result.memo.answer
+    assert "Run `quorumeter sweep --attach URL`" in result.memo.answer
 
 
 def test_neither_a_local_sweep_nor_read_replicas_give_a_service_a_k(reports, answer):
