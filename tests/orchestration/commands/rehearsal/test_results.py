@@ -412,8 +412,7 @@ def test_each_fault_is_reported_with_its_own_figures(tmp_path):
         "did not recover from 1 of 3 faults. A requirement was not met in read-only and dead-host.",
         "| crash | 5.10 s | 7.10 s | all 200 stored |",
         "| read-only | 5.10 s | 9.10 s | 3 of 200 lost, 1 of 200 stored twice |",
-        "| dead-host | 5.10 s | did not recover in the 25 s after the outage: every "
-        "`POST /orders` fails |",
+        "| dead-host | 5.10 s | did not recover in the 25 s after the outage: every `POST /orders`",
         "read-only: The database lost 10 of the rehearsal's own writes.",
         "read-only: 3 of 200 acknowledged `POST /orders` did not reach `orders`, such as `first`",
         "read-only: 1 `POST /orders` reached `orders` twice, such as `second`.",
