@@ -63,7 +63,7 @@ CHECKS: Final = (
     ),
     Check("extended:patroni", 5, f"{_ENGINES} patroni set_quorum quorum_command"),
     Check("extended:mariadb", 4, f"{_ENGINES} mariadb mysql semisync"),
-    Check("extended:mysql", 5, f"{_ENGINES} mysql semisync"),
+    Check("extended:mysql", 5, f"{_ENGINES} mysql semisync lagging-replica replica_guide"),
     Check("extended:mongodb", 5, f"{_ENGINES} mongo"),
     Check("extended:valkey", 5, f"{_ENGINES} valkey redis sentinel background"),
     Check("extended:etcd_nats", 3, f"{_ENGINES} etcd nats"),
