@@ -8,6 +8,7 @@ import pytest
 
 from orchestration import shell
 from tests.cluster.background import served
+from tests.cluster.replica_guide import assert_only_the_stale_read_failed, save_example
 from tests.cluster.tool import ROOT
 from tests.cluster.web import Web
 from tests.docs.pages import code_after, links_of
@@ -38,6 +39,15 @@ def test_sweep_of_postgres(user, require_server):
     # With so slow a link and so few writes, a busy machine cannot make the result inconclusive.
     user.assert_sweep_works("--engine postgres --delay 1000 --rate 2 --duration 3s")
     assert user.summary["verdict"] == "valid"
+
+
+def test_fixture_for_a_lagging_replica(user, require_server, tmp_path):
+    require_server("postgres")
+    save_example(tmp_path, "postgres")
+    # This pytest cannot import Quorumeter, so the fixture has only the command.
+    line = 'cd "$PROJECT"; uvx --with "psycopg[binary]" pytest'
+    output = user.run(line, exit_codes=(1,), PROJECT=str(tmp_path), COLUMNS="200")
+    assert_only_the_stale_read_failed(output, passed=1)
 
 
 def test_drill_on_mariadb(user, require_server, tmp_path):
