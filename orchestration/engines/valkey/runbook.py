@@ -14,9 +14,11 @@ from orchestration.engines.interface.runbook import (
 )
 from orchestration.engines.valkey.address import Address, is_sentinel_address
 from orchestration.engines.valkey.revealed import SERVICE, WAIT
-from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
 
 RECEIVED = "slave_read_repl_offset"
+# It must expire before the client's own timeout. By default, redis-py gives up after 5 s, and then
+# sends the write again, up to ten times.
+ADVISED_TIMEOUT_MS = 1_000
 
 
 def parameters(policy: Policy) -> dict[str, str]:
@@ -30,7 +32,7 @@ def runbook(policy: Policy) -> Runbook:
     unblock = Step(
         "Until the replicas are back, have the application send this instead, and accept any "
         "reply. A failover can then lose writes.",
-        f"{_wait(policy, 0)} {WAIT_TIMEOUT_MS}",
+        f"{_wait(policy, 0)} {ADVISED_TIMEOUT_MS}",
     )
     return Runbook(
         title=f"Send `{_wait(policy, policy.k)}`" if policy.k else "Use asynchronous replication",
@@ -46,7 +48,7 @@ def runbook(policy: Policy) -> Runbook:
         drill_url=with_parameters(policy.url, {"replicas": policy.k}) if policy.url else "",
         conditions=tuple(_conditions(policy)),
         too_few=(
-            f"{if_too_few(policy)}, `{name}` times out after {WAIT_TIMEOUT_MS // 1_000} s and "
+            f"{if_too_few(policy)}, `{name}` times out after {ADVISED_TIMEOUT_MS // 1_000} s and "
             "reports too few acknowledgments. Waiting writes can fill the application's pool and "
             "stop its reads too."
         ),
@@ -116,8 +118,9 @@ def _change(policy: Policy) -> Iterator[Step]:
         "Have the application send this after each write, unless it does already, on the same "
         "connection and outside `MULTI`. The write counts as acknowledged only if the "
         f"{_result_noun(policy)} is at least {policy.k}. Otherwise, it still remains on the "
-        "primary.",
-        f"{_wait(policy, policy.k)} {WAIT_TIMEOUT_MS}",
+        f"primary. The client's socket timeout must exceed these {ADVISED_TIMEOUT_MS} ms, or else "
+        "the client may retry the write and apply it more than once.",
+        f"{_wait(policy, policy.k)} {ADVISED_TIMEOUT_MS}",
     )
 
 
@@ -136,7 +139,7 @@ def _verification(policy: Policy) -> Iterator[Step]:
         "Then send these on one connection. The key expires after a second. The last "
         f"{_result_noun(policy)} must be {replicas}, or else a replica does not acknowledge "
         "writes.",
-        f"SET quorumeter_verify 1 EX 1\n{_wait(policy, replicas)} {WAIT_TIMEOUT_MS}",
+        f"SET quorumeter_verify 1 EX 1\n{_wait(policy, replicas)} {ADVISED_TIMEOUT_MS}",
     )
 
 
@@ -148,7 +151,7 @@ def _undo(policy: Policy) -> Iterator[Step]:
     if earlier and earlier[0]:
         yield Step(
             "Revert the change to the application. An earlier run's address asked for this.",
-            f"{earlier[0]} {WAIT_TIMEOUT_MS}",
+            f"{earlier[0]} {ADVISED_TIMEOUT_MS}",
         )
     elif policy.k:
         yield Step(f"Remove the `{_wait_name(policy)}` that you added to the application.")

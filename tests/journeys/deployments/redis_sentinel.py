@@ -50,7 +50,7 @@ class UnderSentinel:
         always = {
             "Headline": r"^Send `WAIT 1` \(k=1\)",
             "After a failover": "^Writes wait for 1 of 1 remaining",
-            "New risk": "times out after 5 s",
+            "New risk": "times out after 1 s",
         }
         self.before = always | {"Now": "no `WAIT`.* cannot see what the application"}
         self.after = always | {"Now": "`WAIT 1`.* cannot see what the application"}
@@ -93,7 +93,7 @@ class UnderSentinel:
             start_s = time.monotonic()
             with pytest.raises(TimeoutError):
                 write_once(self)
-            assert time.monotonic() - start_s > 4.9
+            assert time.monotonic() - start_s > 0.9
             self.apply(memo.pastes("If writes block"))
             write_once(self)
 

@@ -77,7 +77,8 @@ def test_switchover_loses_writes_despite_wait(servers):
     other.ask("ACL SETUSER default -slaveof -replicaof")
     sentinel.ask("SENTINEL FAILOVER shop")
     wait_for_promotion(new)
-    assert send(old, f"SET orders x\n{runbook.configuration[0].code}") == 1
+    script = f"SET orders x\n{runbook.configuration[0].code}"
+    wait_for(lambda: send(old, script) == 1, "an acknowledgment")
     assert new.ask("GET orders") is None
 
 
@@ -91,7 +92,7 @@ def test_lagging_replica_fails_verify_and_is_promoted_for_its_priority(servers):
     script = f"SET orders x\n{runbook.configuration[0].code}"
     pastes = [(step.text, step.code) for step in runbook.verification]
     assert not verify_redis(pastes, old.port, lambda: send(old, script))
-    assert send(old, script) == 1
+    wait_for(lambda: send(old, script) == 1, "an acknowledgment")
     old.crash()
     sentinel.ask("SENTINEL SET shop down-after-milliseconds 2000")
     wait_for_promotion(lagging)
@@ -111,21 +112,25 @@ def test_only_replica_is_missing_after_a_failover(servers):
     wait_for_promotion(new)
     pool = redis.BlockingConnectionPool(1, timeout=0.1, host=HOST, port=new.port, socket_timeout=60)
     with redis.Redis.from_pool(pool) as client, ThreadPoolExecutor(1) as thread:
-        write = thread.submit(acknowledgments, client, f"SET a x\n{runbook.configuration[0].code}")
+        wait, waiting_id = runbook.configuration[0].code, client.client_id()
+        assert acknowledgments(client, f"SET a x\n{wait}") == 0
+        # On a busy machine, the memo's timeout could expire before the checks below.
+        longer_wait = wait.replace(" 1000", " 50000")
+        write = thread.submit(acknowledgments, client, f"SET a x\n{longer_wait}")
         wait_for(lambda: new.info()["blocked_clients"] == "1", "the wait")
         with pytest.raises(redis.ConnectionError, match="No connection available"):
             client.get("a")
         send(new, f"SET b x\n{runbook.emergency[0].code}")
         assert not write.done()
-        assert write.result() == 0
+        new.ask(f"CLIENT UNBLOCK {waiting_id}")
 
 
 def test_undo_restores_the_first_setting_and_leaves_persistence_alone():
     readings = tuple(Revealed(settings={WAIT: wait}) for wait in ("WAIT 2", "WAIT 1"))
     runbook = existing("redis://db/3?Replicas=2", ack="fsync", readings=readings)
     assert (runbook.title, runbook.drill_url) == ("Send `WAIT 1`", "redis://db/3?replicas=1")
-    assert [step.code for step in runbook.configuration] == ["WAIT 1 5000"]
-    assert [step.code for step in runbook.rollback] == ["WAIT 2 5000"]
+    assert [step.code for step in runbook.configuration] == ["WAIT 1 1000"]
+    assert [step.code for step in runbook.rollback] == ["WAIT 2 1000"]
     assert not runbook.cautions
 
 

@@ -3,18 +3,13 @@
 from functools import partial
 
 import pytest
+import redis
 
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.valkey import client as valkey
-from tests.orchestration.engines.runbooks.clients import verify_redis
+from tests.orchestration.engines.runbooks.clients import acknowledgments, verify_redis
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST
-
-
-@pytest.fixture(autouse=True)
-def _patient_client(monkeypatch):
-    """WAIT takes as long as the client's usual timeout."""
-    monkeypatch.setattr(valkey, "ANSWER_TIMEOUT_S", 30.0)
 
 
 def send(servers, index, script):
@@ -65,9 +60,12 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
 
     servers.crash(1)
     wait_until(lambda: write(0, "one-down") == 1, "no replica acknowledges")
-    assert "times out after 5 s and reports too few acknowledgments" in memo.results["New risk"]
     servers.crash(2)
-    assert (write(0, "two-down"), send(servers, 0, "GET two-down")) == (0, b"x")
+    with redis.Redis(HOST, servers.port(0)) as on_defaults:
+        assert acknowledgments(on_defaults, f"INCR two-down\n{wait}") == 0
+    assert send(servers, 0, "GET two-down") == b"1"
+    assert "times out after 1 s and reports too few acknowledgments" in memo.results["New risk"]
+    assert "socket timeout must exceed these 1000 ms" in memo["Change"]
     servers.boot(2)
     wait_until(lambda: write(0, "acknowledged") == 1, "no replica acknowledges")
 
@@ -92,7 +90,8 @@ def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(star
     servers = start_stock("valkey", followers=1)
     memo = memo_for("valkey", ack="memory", followers=1)
     assert "must not restart automatically" in memo["Data loss (RPO)"]
-    assert send(servers, 0, "\n".join(["SET key x", *memo.code("Change")])) == 1
+    write = "\n".join(["SET key x", *memo.code("Change")])
+    wait_until(lambda: send(servers, 0, write) == 1, "the replica does not acknowledge")
     servers.crash(0)
     servers.boot(0)
     wait_until(lambda: send(servers, 1, "GET key") is None, "the replica keeps the write")
