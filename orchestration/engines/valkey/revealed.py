@@ -10,6 +10,8 @@ from orchestration.engines.valkey.address import Address
 WAIT: Final = "wait"
 """The address's command without its timeout, or ""; missing if the address does not decide it."""
 SERVICE: Final = "sentinel_service"
+APPEND_ONLY: Final = "appendonly"
+"""The primary's "yes" or "no"; missing without the right to run INFO, and up to version 0.8.0."""
 
 # A promoted replica keeps the ID of its former primary's history as the second one.
 _ID_FIELDS: Final = ("run_id", "master_replid", "master_replid2")
@@ -24,6 +26,8 @@ def reveal(
         settings[WAIT] = " ".join(address.wait_command)
     if address.sentinels:
         settings[SERVICE] = address.sentinels.service
+    if "aof_enabled" in info:  # INFO works where CONFIG is disabled
+        settings[APPEND_ONLY] = "yes" if info["aof_enabled"] == "1" else "no"
     return Revealed(
         quorum=quorum,
         followers=followers,

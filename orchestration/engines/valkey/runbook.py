@@ -13,17 +13,19 @@ from orchestration.engines.interface.runbook import (
     reach_followers,
 )
 from orchestration.engines.valkey.address import Address, is_sentinel_address
-from orchestration.engines.valkey.revealed import SERVICE, WAIT
+from orchestration.engines.valkey.revealed import APPEND_ONLY, SERVICE, WAIT
 
 RECEIVED = "slave_read_repl_offset"
 # It must expire before the client's own timeout. By default, redis-py gives up after 5 s, and then
 # sends the write again, up to ten times.
 ADVISED_TIMEOUT_MS = 1_000
+# With `appendfsync everysec`, even a crash of the process can lose writes while the disk is busy.
+_PERSISTENCE = {"appendonly": "yes", "appendfsync": "always"}
 
 
 def parameters(policy: Policy) -> dict[str, str]:
     """The directives of every server; acknowledgments from memory need none."""
-    return {} if policy.ack == "memory" else {"appendonly": "yes", "appendfsync": "always"}
+    return {} if policy.ack == "memory" else {**_PERSISTENCE}
 
 
 def runbook(policy: Policy) -> Runbook:
@@ -44,7 +46,7 @@ def runbook(policy: Policy) -> Runbook:
         emergency=(unblock,) if policy.k else (),
         after_failover=_after_failover(policy),
         loss_causes=" ".join([*_switchover_risk(policy), *_crash_risks(policy)]),
-        cautions=tuple(_switchover_risk(policy)),
+        cautions=(*_restart_risk(policy), *_switchover_risk(policy)),
         drill_url=with_parameters(policy.url, {"replicas": policy.k}) if policy.url else "",
         conditions=tuple(_conditions(policy)),
         too_few=(
@@ -82,13 +84,22 @@ def _has_sentinel(policy: Policy) -> bool:
     return was_named or is_sentinel_address(policy.url)
 
 
-def _changed_directives(policy: Policy) -> dict[str, str]:
-    """An existing cluster was measured with the persistence that it has."""
-    return {} if policy.is_existing else parameters(policy)
+def _seen(policy: Policy, name: str) -> list[str]:
+    """Return a setting's value in each reading that has it, oldest first."""
+    return [reading.settings[name] for reading in policy.readings if name in reading.settings]
+
+
+def _lacks_append_only_file(policy: Policy) -> bool:
+    return _seen(policy, APPEND_ONLY)[-1:] == ["no"]
+
+
+def _had_local_persistence(policy: Policy) -> bool:
+    """Whether local runs turned on the append-only file. An existing cluster is left as it is."""
+    return not policy.is_existing and bool(parameters(policy))
 
 
 def _now(policy: Policy) -> str:
-    waits = [reading.settings[WAIT] for reading in policy.readings if WAIT in reading.settings]
+    waits = _seen(policy, WAIT)
     if not waits:
         return ""
     command = f"`{waits[-1]}`" if waits[-1] else "no `WAIT`"
@@ -103,14 +114,27 @@ def _configured_k(policy: Policy) -> int | None:
     return None if command is None else int(command.rpartition(" ")[2] or 0)
 
 
-def _change(policy: Policy) -> Iterator[Step]:
-    if directives := _changed_directives(policy):
-        # Adding appendonly to the file and restarting would start the server without its data.
-        commands = [f"CONFIG SET {name} {value}" for name, value in directives.items()]
-        yield Step(
-            "Run this on every server, and save the first reply. No restart is needed.",
-            "\n".join([f"CONFIG GET {' '.join(directives)}", *commands, "CONFIG REWRITE"]),
+def _turn_on_persistence(policy: Policy) -> Step:
+    text = (
+        "Run this on every server, and save the first reply. No restart is needed. The append-only "
+        "file is complete once `INFO persistence` shows `aof_rewrite_in_progress:0`."
+    )
+    if _lacks_append_only_file(policy):
+        text += (
+            " Every write then also waits for the disk, which the measured cost does not include, "
+            "so repeat the sweep. If `CONFIG` is disabled, use your provider's settings. To do "
+            "without the file, make sure instead that a crashed primary never restarts "
+            "automatically."
         )
+    # Adding appendonly to the file and restarting would start the server without its data.
+    commands = [f"CONFIG SET {name} {value}" for name, value in _PERSISTENCE.items()]
+    lines = [f"CONFIG GET {' '.join(_PERSISTENCE)}", *commands, "CONFIG REWRITE"]
+    return Step(text, "\n".join(lines))
+
+
+def _change(policy: Policy) -> Iterator[Step]:
+    if _had_local_persistence(policy) or _lacks_append_only_file(policy):
+        yield _turn_on_persistence(policy)
     if not policy.k:
         yield Step("Clients need no `WAIT`; replication is asynchronous by default.")
         return
@@ -145,8 +169,7 @@ def _verification(policy: Policy) -> Iterator[Step]:
 
 def _undo(policy: Policy) -> Iterator[Step]:
     recommended = _wait(policy, policy.k) if policy.k else ""
-    waits = (reading.settings.get(WAIT) for reading in policy.readings)
-    earlier = [wait for wait in waits if wait not in {None, recommended}]
+    earlier = [wait for wait in _seen(policy, WAIT) if wait != recommended]
     # Later readings can be experiments with other values.
     if earlier and earlier[0]:
         yield Step(
@@ -155,9 +178,11 @@ def _undo(policy: Policy) -> Iterator[Step]:
         )
     elif policy.k:
         yield Step(f"Remove the `{_wait_name(policy)}` that you added to the application.")
-    if _changed_directives(policy):
+    # A memo that follows the change must still be able to undo it.
+    if _had_local_persistence(policy) or "no" in _seen(policy, APPEND_ONLY):
         yield Step(
-            "On every server, restore the values that you saved. These are the defaults.",
+            "On every server where you turned on the append-only file, restore the values that "
+            "you saved. These are the defaults.",
             "CONFIG SET appendonly no\nCONFIG SET appendfsync everysec\nCONFIG REWRITE",
         )
 
@@ -170,6 +195,15 @@ def _after_failover(policy: Policy) -> str:
         f"Too few replicas remain, so every `{_wait(policy, policy.k)}` times out until the failed "
         f"server returns. Accept that, {lower}, or add a replica."
     )
+
+
+def _restart_risk(policy: Policy) -> Iterator[str]:
+    if _lacks_append_only_file(policy):
+        yield (
+            "The primary has no append-only file. If it crashes and restarts at once, all replicas "
+            "copy its outdated data and lose acknowledged writes. The first step of Change "
+            "prevents that, at a cost that was not measured."
+        )
 
 
 def _switchover_risk(policy: Policy) -> Iterator[str]:

@@ -78,14 +78,29 @@ class UnderSentinel:
         wait_for(self._is_whole, "the old primary to rejoin")
 
     def apply(self, pastes):
-        """Undo has nothing to paste: it removes the command."""
-        self._wait = "".join(paste.code for paste in pastes)
+        """Undo has no `WAIT` to paste: it removes the command."""
+        self._wait = ""
+        for _, code in pastes:
+            if code.startswith("WAIT"):
+                self._wait = code
+            else:
+                self._configure(code)
+
+    def _configure(self, script):
+        for server in self._servers.values():
+            for command in script.splitlines():
+                server.ask(command)
+        wait_for(self._has_saved, "the append-only files")
+
+    def _has_saved(self):
+        infos = [server.info() for server in self._servers.values()]
+        return all(info["aof_rewrite_in_progress"] == "0" for info in infos)
 
     def verify(self, pastes):
         return verify_redis(pastes, self._primary().port, lambda: write_once(self))
 
     def state(self):
-        return self._wait
+        return self._wait, [server.info()["aof_enabled"] for server in self._servers.values()]
 
     def check_risk(self, memo):
         assert "Remove the `WAIT`" in memo["Undo"]

@@ -6,7 +6,11 @@ import pytest
 import redis
 
 from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.runbook import Policy, runbook_of
+from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey import client as valkey
+from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.runbooks.clients import acknowledgments, verify_redis
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST
@@ -18,6 +22,15 @@ def send(servers, index, script):
 
 def field(info, name):
     return info.decode().partition(f"{name}:")[2].split()[0]
+
+
+def has_saved(servers, index):
+    return servers._info(servers.url(index))["aof_rewrite_in_progress"] == "0"
+
+
+def existing(*readings):
+    cluster = {"engine": VALKEY, "followers": 1, "is_existing": True}
+    return runbook_of(Policy(k=1, ack="memory", readings=readings, **cluster))
 
 
 @pytest.mark.parametrize(
@@ -34,16 +47,13 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
         reply = send(servers, index, f"SET {key} x\n{wait}")
         return reply[1] if ack == "waitaof" else reply
 
-    def has_saved(index):
-        return servers._info(servers.url(index))["aof_rewrite_in_progress"] == "0"
-
     def online(index):
         return send(servers, index, "INFO replication").count(b"state=online")
 
     for index in range(3):
         for script in configuration:
             send(servers, index, script)
-        wait_until(partial(has_saved, index), "the append-only file is not written")
+        wait_until(partial(has_saved, servers, index), "the append-only file is not written")
         servers.reboot(index)
     wait_until(lambda: online(0) == 2, "the replicas are not back")
 
@@ -86,15 +96,46 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
     assert sorted(send(servers, new, "CONFIG GET append*")) == sorted(original)
 
 
-def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(start_stock):
+def test_restart_of_the_primary_loses_writes_until_the_memos_remedy_is_applied(start_stock):
     servers = start_stock("valkey", followers=1)
-    memo = memo_for("valkey", ack="memory", followers=1)
-    assert "must not restart automatically" in memo["Data loss (RPO)"]
-    write = "\n".join(["SET key x", *memo.code("Change")])
-    wait_until(lambda: send(servers, 0, write) == 1, "the replica does not acknowledge")
-    servers.crash(0)
-    servers.boot(0)
-    wait_until(lambda: send(servers, 1, "GET key") is None, "the replica keeps the write")
+    original = send(servers, 0, "CONFIG GET append*")
+    before = cluster_of("valkey", url=servers.url(0)).revealed()
+    runbook = existing(before)
+    (caution,) = runbook.cautions
+    assert "has no append-only file" in caution
+    remedy, wait = runbook.configuration
+    assert "the measured cost does not include" in remedy.text
+
+    def copies_after_restart(key):
+        write = f"SET {key} x\n{wait.code}"
+        wait_until(lambda: send(servers, 0, write) == 1, "the replica does not acknowledge")
+        servers.crash(0)
+        servers.boot(0)
+        send(servers, 0, "CONFIG SET repl-diskless-sync-delay 0")  # which only saves 5 s
+        send(servers, 0, f"SET restarted {key}")
+        wait_until(lambda: send(servers, 1, "GET restarted") == key.encode(), "it does not follow")
+        return [send(servers, index, f"GET {key}") for index in (0, 1)]
+
+    assert copies_after_restart("unprotected") == [None, None]
+    for index in (0, 1):
+        send(servers, index, remedy.code)
+        wait_until(partial(has_saved, servers, index), "the append-only file is not written")
+    assert copies_after_restart("protected") == [b"x", b"x"]
+
+    after = cluster_of("valkey", url=servers.url(0)).revealed()
+    later = existing(before, after)
+    assert (later.cautions, later.configuration) == ((), (wait,))
+    assert later.rollback == runbook.rollback
+    assert not any(step.code for step in existing(after).rollback)
+    send(servers, 0, later.rollback[-1].code)
+    assert sorted(send(servers, 0, "CONFIG GET append*")) == sorted(original)
+
+
+def test_run_that_did_not_record_the_append_only_file_gets_only_the_condition():
+    runbook = existing(Revealed(followers=1))
+    assert not runbook.cautions
+    assert "CONFIG" not in repr(runbook)
+    assert "must not restart automatically" in " ".join(runbook.conditions)
 
 
 def test_failover_includes_a_replica_that_was_left_out():
