@@ -81,7 +81,7 @@ class Change:
     def keeps_list(self) -> bool:
         """Whether `STANDBY_NAMES` stays as it is, even if ``synchronous_commit`` must change."""
         has_k = 0 < self.policy.k == quorum_of(self.now.standby_names or "")
-        return self.is_in_force or (has_k and not self._lists_too_many(self.now))
+        return self.is_in_force or (has_k and self._has_priced_list(self.now))
 
     @property
     def has_undo(self) -> bool:
@@ -214,15 +214,21 @@ class Change:
     def _is_listed(self, name: str) -> bool:
         return is_listed(name, self.now.standby_names or "")
 
-    def _lists_too_many(self, reading: Reading) -> bool:
-        setting = reading.standby_names or ""
-        if not self._is_managed and is_too_wide(setting, len(reading.other_receivers)):
-            return True
+    def _has_priced_list(self, reading: Reading) -> bool:
+        """Whether the setting lists the standbys whose cost the memo states. No other is kept."""
+        setting, standbys = reading.standby_names or "", reading.standbys
         rejected = self.policy.left_out if self.policy.has_chosen_names else ()
-        return any(is_listed(name, setting) for name in rejected)
+        if any(is_listed(name, setting) for name in rejected):
+            return False
+        if self._is_managed:  # the manager writes the list
+            return True
+        if is_too_wide(setting, len(reading.other_receivers)):
+            return False
+        priced = standbys_to_list(self.policy.k, setting, standbys, standbys, is_chosen=False)
+        return all(is_listed(name, setting) for name in priced)
 
     def _has_policy(self, reading: Reading) -> bool:
-        if reading.k != self.policy.k or self._lists_too_many(reading):
+        if reading.k != self.policy.k or not self._has_priced_list(reading):
             return False
         if not reading.k or not reading.level:
             return True

@@ -163,8 +163,7 @@ def _configuration(change: Change) -> Iterator[Step]:
         "sql",
     )
     if change.keeps_list:
-        level = _alter_system({"synchronous_commit": SYNCHRONOUS_COMMIT[policy.ack]})
-        yield Step("Run this on the primary and on every standby.", level, "sql")
+        yield from _set_only_level(change)
         return
     if policy.k:
         yield Step(_about_names(change))
@@ -195,6 +194,14 @@ def _configuration(change: Change) -> Iterator[Step]:
         if names != _EVERY_RECEIVER:
             text += " In both cases, list that server's own standbys instead, or commits block."
         yield Step(text, set_k(remaining), "sql")
+
+
+def _set_only_level(change: Change) -> Iterator[Step]:
+    policy = change.policy
+    if _are_names_real(change):
+        yield checks.precondition(policy, (*listed_names(change.now.standby_names or ""),))
+    level = _alter_system({"synchronous_commit": SYNCHRONOUS_COMMIT[policy.ack]})
+    yield Step("Run this on the primary and on every standby.", level, "sql")
 
 
 def _are_names_real(change: Change) -> bool:

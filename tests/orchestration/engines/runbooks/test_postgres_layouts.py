@@ -92,7 +92,9 @@ def verification_error(servers, runbook):
 
 
 def apply(servers, runbook):
-    servers.sql(0, code_of(runbook.configuration))
+    for_standbys = "Run this on every standby"
+    steps = [step for step in runbook.configuration if not step.text.startswith(for_standbys)]
+    servers.sql(0, code_of(steps))
     wait_until(lambda: not verification_error(servers, runbook), "Verify to pass")
 
 
@@ -122,6 +124,38 @@ def test_verify_fails_while_the_applications_role_does_not_wait(servers):
     servers.sql(0, "ALTER ROLE app SET synchronous_commit = off;")
     assert "synchronous_commit = off (source: user)" in verification_error(servers, runbook)
     assert "role app" in runbook_for(servers).cautions[0]
+
+
+@pytest.mark.parametrize(
+    ("names", "k", "level", "expected"),
+    [
+        ("ANY 1 (gone)", 1, "local", 'ANY 1 ("*")'),
+        ('FIRST 2 ("db-2", gone)', 2, "local", 'ANY 2 ("*")'),
+        ("ANY 1 (gone)", 1, "on", 'ANY 1 ("*")'),
+        ('ANY 1 ("db-2", gone)', 1, "local", 'ANY 1 ("db-2", gone)'),
+    ],
+)
+def test_list_is_kept_only_if_it_has_k_connected_standbys(servers, names, k, level, expected):
+    configure(servers, "synchronous_commit", level)
+    configure(servers, NAMES, names)
+    runbook = runbook_for(servers, k=k)
+    try:
+        apply(servers, runbook)
+        wait_for_setting(servers, NAMES, expected)
+        servers.write(0, f"{names} {level}")
+    finally:
+        configure(servers, NAMES, "")  # or else a failure would block the cleanup
+
+
+def test_kept_list_is_checked_before_commits_wait_for_it(servers):
+    configure(servers, "synchronous_commit", "local")
+    configure(servers, NAMES, 'ANY 1 ("db-2")')
+    runbook = runbook_for(servers)
+    servers.shut_down(1)
+    try:
+        assert "Only 0 of 1" in servers.error_of(0, code_of(runbook.configuration))
+    finally:
+        servers.boot(1)
 
 
 def test_change_to_k0_is_verified(servers):
