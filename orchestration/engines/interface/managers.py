@@ -45,7 +45,7 @@ def _service(title: str, setting: str) -> Manager:
 MANAGERS: Final = {
     "cloudnativepg": Manager(
         title="CloudNativePG",
-        setting="`.spec.postgresql.synchronous`",
+        setting="`.spec.postgresql.synchronous`, `minSyncReplicas` and `maxSyncReplicas`",
         to_wait=(
             "In the Cluster resource, set `method: any` and `number: {k}` under "
             "`.spec.postgresql.synchronous`. From version 1.28, also set `failoverQuorum: true` "

@@ -177,7 +177,8 @@ class Runbook:
         candidates: among how many followers the setting takes the fastest k; None if among all.
         safe_failover: sentences on what a failover must do to lose no acknowledged write.
         configuration: the steps from that state to the policy; none if it is in force.
-        rollback: the steps back to the state that was seen before the policy was applied.
+        rollback: the steps back to the state that was seen before the policy was applied. They
+            reverse every step of the change, also in a failover tool, or say that it can stay.
         emergency: the steps that let blocked writes continue.
         after_failover: sentences on what a failover changes about the protection or availability
             of writes, and on the operator's choices.
@@ -336,6 +337,7 @@ def _under_manager(of_engine: Runbook, policy: Policy, manager: Manager) -> Runb
     """Replace the engine's steps, which the manager would refuse or overwrite."""
     save = Step(f"Save {manager.setting} for the undo.")
     change = Step(manager.to_wait.format(k=policy.k) if policy.k else manager.to_stop_waiting)
+    restore = Step(f"Restore {manager.setting}, and anything else that you changed for this memo.")
     untested = (
         f"{manager.title} manages replication. Quorumeter was tested only on an imitation of it, "
         "so check these steps against its manual."
@@ -343,7 +345,7 @@ def _under_manager(of_engine: Runbook, policy: Policy, manager: Manager) -> Runb
     runbook = replace(
         of_engine,
         configuration=(save, change) if of_engine.configuration else (),
-        rollback=(Step(f"Restore {manager.setting}."),) if of_engine.rollback else (),
+        rollback=(restore,) if of_engine.rollback else (),
         failover=(Step(f"{manager.title} replaces a failed {policy.engine.leader_noun} itself."),),
         cautions=(untested, *of_engine.cautions),
     )

@@ -101,9 +101,16 @@ def runbook(policy: Policy) -> Runbook:
             "sh",
         ),
     ]
+    rollback = [
+        Step(
+            "Repeat the request under Change, with the previous `write_quorum`. If you set "
+            "`WRITE_QUORUM`, restore that too."
+        )
+    ]
     conditions = []
     if policy.ack == "fsync":
         configuration.append(disk)
+        rollback.append(Step("Keep `DATA_DIR`, because a node that restarts without it is empty."))
     else:
         conditions.append(memory)
     return Runbook(
@@ -135,5 +142,5 @@ def runbook(policy: Policy) -> Runbook:
             ),
             *([_restore_quorum(policy.k)] if lowering else []),
         ),
-        rollback=(Step("Repeat the request under Change, with the previous `write_quorum`."),),
+        rollback=tuple(rollback),
     )

@@ -7,6 +7,7 @@ replication. Once promoted, it stays so until writes pause for a round trip.
 
 import sys
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from orchestration.engines.interface.runbook import (
     Policy,
@@ -26,6 +27,7 @@ SYNC_SETTINGS = ("sync_binlog", "innodb_flush_log_at_trx_commit", "sync_relay_lo
 SYNC_VALUES = {"memory": ("0", "2", "0"), "fsync": ("1", "1", "1")}
 # A replica that is never promoted must not be the only one to acknowledge a commit.
 EVERY_SERVER = "On every server, except replicas that you would never promote"
+_STAY_PREPARED = Step("The servers stay prepared for both roles, which makes no commit wait.")
 
 
 def parameters(policy: Policy) -> dict[str, str]:
@@ -250,25 +252,25 @@ def _change(policy: Policy, dialect: Dialect) -> Iterator[Step]:
         )
     if shared:
         yield _lasting(dialect, f"{EVERY_SERVER}, run this.", shared)
-    switch_on = {dialect.switch: "ON"}
     yield _lasting(
         dialect,
         f"On the {source}, run this once the status `{dialect.clients}` is at least {policy.k}.",
-        switch_on,
+        {dialect.switch: "ON"},
         _start_waiting(dialect) if _has_fallen_back(policy) else "",
     )
+    yield from _failover_tool(policy, dialect, policy.now.settings | shared)
+
+
+def _failover_tool(policy: Policy, dialect: Dialect, settings: Mapping[str, str]) -> Iterator[Step]:
+    """Yield the steps with which the switch moves to each new source."""
+    source = policy.engine.leader_noun
     on_promotion = f"Make your failover tool run this on a new {source}, before it accepts writes."
     if policy.followers == policy.k:
         on_promotion += (
-            f" Commits then {_blocking(dialect, policy.now.settings | shared)}. To continue "
-            f"unprotected instead, run it only after the old {source} has rejoined."
+            f" Commits then {_blocking(dialect, settings)}. To continue unprotected instead, run "
+            f"it only after the old {source} has rejoined."
         )
-    yield _lasting(
-        dialect,
-        on_promotion,
-        switch_on,
-        _start_waiting(dialect),
-    )
+    yield _lasting(dialect, on_promotion, {dialect.switch: "ON"}, _start_waiting(dialect))
     yield _lasting(
         dialect,
         f"Make it run this on a former {source}, before that rejoins. With the variable on, a "
@@ -313,18 +315,26 @@ def _undo(policy: Policy, dialect: Dialect) -> Iterator[Step]:
                 f"failover tool. `{dialect.switch}` belongs to whichever server is the "
                 f"{policy.engine.leader_noun} by then."
             )
+            yield _STAY_PREPARED
         return
     observed_settings = [reading.settings for reading in policy.readings if reading.settings]
     different = [settings for settings in observed_settings if configured_k(settings) != policy.k]
-    if not different:
+    if _is_in_force(policy) and not different:
         return
-    before = different[-1]
+    # After a fallback to asynchronous replication, there is a change although k stays the same.
+    before = different[-1] if different else policy.now.settings
     yield _set_switch(policy, dialect, "ON" if configured_k(before) else "OFF")
     former_count = dialect.count_for(int(before.get(dialect_seen(before).count, 1)))
     if policy.k and former_count != dialect.count_for(policy.k):
         yield _lasting(dialect, f"{EVERY_SERVER}, run this.", former_count)
-    if not configured_k(before):
-        yield Step("The servers stay prepared for both roles, which makes no commit wait.")
+    if policy.k:
+        yield Step(
+            "Remove the statements that you added to your failover tool, but keep any that it had "
+            "before the change."
+        )
+        yield _STAY_PREPARED
+    elif configured_k(before):
+        yield from _failover_tool(replace(policy, k=configured_k(before)), dialect, before)
 
 
 def _failover(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:

@@ -201,7 +201,9 @@ def _apply(change: Change) -> Step:
     options = [f"-s {key}={value}" for key, value in zip(_KEYS, values, strict=True)]
     if change.sets_level:
         options.append(f"-p \"synchronous_commit='{SYNCHRONOUS_COMMIT[policy.ack]}'\"")
-        text += " A `synchronous_commit` in a member's own file overrides this one, so remove it."
+        text += (
+            " A `synchronous_commit` in a member's own file overrides this one, so comment it out."
+        )
     return Step(text, preparation + _edit(*options), "sh")
 
 
@@ -234,6 +236,8 @@ def _restore(change: Change) -> Step:
     text = "Restore these settings from the file that was saved before the change."
     if change.before.k is not None:
         text += f" The cluster then had k={change.before.k}."
+    if change.sets_level:
+        text += " Also restore any `synchronous_commit` that you commented out in a member's file."
     code = (
         f'saved() {{ sed -n "s/^ *$1: //p" {file}; }}\n'
         f"grep -q . {file} && {_edit(*options)} &&\n  mv {file} {file}.restored"

@@ -63,7 +63,7 @@ def runbook(policy: Policy) -> Runbook:
         safe_failover=safe_failover(policy),
         configuration=() if change.is_in_force else tuple(_configuration(change)),
         verification=checks.verification(policy, listed),
-        rollback=_rollback(change),
+        rollback=tuple(_undo(change)) if change.has_undo else (),
         emergency=(unblock,) if policy.k else (),
         after_failover=_after_failover(change),
         too_few=_too_few(change),
@@ -237,19 +237,27 @@ def _by_zone(policy: Policy) -> list[Step]:
     ]
 
 
-def _rollback(change: Change) -> tuple[Step, ...]:
-    if not change.has_undo:
-        return ()
+def _undo(change: Change) -> Iterator[Step]:
+    yield _restore_settings(change)
+    policy = change.policy
+    if not policy.zones and _k_after_failover(policy) < policy.k:
+        yield Step(
+            "If you added the change to your failover procedure, remove it there too, or else the "
+            "next failover applies it again."
+        )
+
+
+def _restore_settings(change: Change) -> Step:
     saved = "On every server, run the statements that you saved there before the change"
     before = change.before
     # A role's level need not be the server's, so only the saved statements can restore that.
     if before.standby_names is None or change.sets_level:
-        return (Step(f"{saved}, and then this one.", RELOAD, "sql"),)
+        return Step(f"{saved}, and then this one.", RELOAD, "sql")
     if before.source in {AUTO_FILE, "configuration file"}:  # the latter may be any file
         code = _alter_system({STANDBY_NAMES: before.standby_names})
     else:
         code = f"ALTER SYSTEM RESET {STANDBY_NAMES};\n{RELOAD}"
-    return (Step(f"{saved}, and reload. This restores what the primary had:", code, "sql"),)
+    return Step(f"{saved}, and reload. This restores what the primary had:", code, "sql")
 
 
 def _alter_system(settings: Mapping[str, str]) -> str:

@@ -12,6 +12,7 @@ class Operator:
         self._sql, self._servers, self._add_options = sql, servers, add_options
         self.source = 0
         self.on_promotion = self.on_demotion = ""
+        self._earlier_tool = "", ""
         self.saved = {}
 
     @property
@@ -27,6 +28,18 @@ class Operator:
             else:
                 for index in self._named_in(instruction):
                     self._run(index, instruction, code)
+
+    def follow(self, steps):
+        """Also follows the steps without code. An Undo must come right after its Change."""
+        before = self.on_promotion, self.on_demotion
+        for step in steps:
+            if "failover tool no longer turns it on" in step.text:
+                self.on_promotion = self.on_demotion = ""
+            if step.text.startswith("Remove the statements that you added"):
+                self.on_promotion, self.on_demotion = self._earlier_tool
+            if step.code:
+                self.apply([(step.text, step.code)])
+        self._earlier_tool = before
 
     def verify(self, pastes):
         try:

@@ -44,6 +44,14 @@ def test_every_engine_states_its_risk(engine, k, followers):
 
 
 @pytest.mark.parametrize(("k", "followers"), SIZES)
+@pytest.mark.parametrize("engine", SITES)
+def test_undo_covers_whatever_the_change_touches(engine, k, followers):
+    runbook = runbook_for(find(engine), k, followers)
+    for subject in ("failover tool", "failover procedure", "prepare", "WRITE_QUORUM", "DATA_DIR"):
+        assert (subject in repr(runbook.rollback)) == (subject in repr(runbook.configuration))
+
+
+@pytest.mark.parametrize(("k", "followers"), SIZES)
 @pytest.mark.parametrize("manager", MANAGERS)
 def test_manager_keeps_the_engines_risk_but_none_of_its_steps(manager, k, followers):
     plain, managed = (

@@ -77,6 +77,7 @@ def test_undo_restores_each_setting_to_its_saved_value(tmp_path):
         "synchronous_mode: false\nsynchronous_node_count: 2\n"
     )
     (tmp_path / "patroni-before-k1.yml").write_text(config, encoding="utf-8")
+    assert "in a member's file" in runbook_for(before).rollback[0].text
     assert arguments_of_undo(runbook_for(before), tmp_path) == [
         *("edit-config", "--force"),
         *("-s", "synchronous_mode=false"),

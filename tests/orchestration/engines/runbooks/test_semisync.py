@@ -46,9 +46,9 @@ def described(servers, index=0):
         return session.describe()
 
 
-def runbook_after(servers, *readings, k=1):
+def runbook_after(servers, *readings, k=1, source=0):
     """The runbook from these earlier readings and a new one."""
-    readings = (*readings, described(servers).revealed)
+    readings = (*readings, described(servers, source).revealed)
     cluster = {"engine": servers.engine, "followers": len(servers.nodes) - 1, "is_existing": True}
     return runbook_of(Policy(k=k, ack="fsync", readings=readings, **cluster))
 
@@ -94,7 +94,9 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
     began_s = time.monotonic()
     servers.write(0, "two down")
     assert time.monotonic() - began_s >= 9.9
-    assert "has fallen back" in runbook_after(servers, k=k).now
+    fallen_back = runbook_after(servers, k=k)
+    assert "has fallen back" in fallen_back.now
+    assert "your failover tool" in " ".join(step.text for step in fallen_back.rollback)
     servers.boot(2)
     _, on_replica = verification
     wait_until(lambda: Operator(servers.sql, [2]).verify([on_replica]), "it acknowledges", 60)
@@ -165,6 +167,46 @@ def test_existing_pair_is_prepared_changed_and_restored(start_stock, engine):
         assert described(servers).revealed.quorum == k
     servers.reboot(0)
     assert servers.sql(0, SETTINGS) == original
+
+
+def test_failover_after_change_and_undo_leaves_mysql_as_it_was(start_stock):
+    servers = start_stock("mysql", options=PROMOTABLE)
+    operator, dialect = operator_of(servers), dialect_of(servers.engine)
+    add_application(servers)
+
+    def change_to(k):
+        runbook = runbook_after(servers, k=k, source=operator.source)
+        operator.follow(runbook.configuration)
+        assert described(servers, operator.source).revealed.quorum == k
+        return runbook
+
+    # Each round starts from the k that the previous one has left in force.
+    for before, tried in ((0, 1), (1, 2), (2, 0)):
+        if before:
+            change_to(before)
+        operator.follow(change_to(tried).rollback)
+        fail_over(servers, operator)
+        assert described(servers, operator.source).revealed.quorum == before
+        for index in operator.replicas:
+            assert servers.sql(index, f"SELECT @@{dialect.switch};") == [["0"]]
+
+
+def fail_over(servers, operator):
+    """Crashes the source, and does what the operator's failover tool would, until it is back."""
+    old, new = operator.source, (operator.source + 1) % len(servers.nodes)
+    last = servers.position(servers.url(old))
+    urls = [servers.url(index) for index in operator.replicas]
+    wait_until(lambda: all(servers.position(url) == last for url in urls), "they have it all", 60)
+    servers.crash(old)
+    servers.sql(new, f"STOP REPLICA; RESET REPLICA ALL; {operator.on_promotion}")
+    servers.lead(servers.url(new))
+    operator.source = new
+    servers.boot(old)
+    servers.sql(old, operator.on_demotion)
+    for index in operator.replicas:
+        servers.sql(index, "STOP REPLICA;")
+        servers._follow(index)
+    wait_until(lambda: described(servers, new).revealed.followers == len(urls), "they follow", 60)
 
 
 @pytest.mark.parametrize("engine", ["mariadb", "mysql"])
