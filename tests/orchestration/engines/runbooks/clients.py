@@ -1,14 +1,35 @@
-"""Follows the steps of Verify on the engines whose clients choose k."""
+"""An application's clients, and the steps of Verify on the engines whose clients choose k."""
 
 import json
 import re
 from functools import reduce
 from operator import getitem
 
+import psycopg
+import pymysql
 import redis
 
+from tests.orchestration.engines.runbooks.stock import HOST, SECRET
+
 WRITES = 10
+ADD_COUNTER = "CREATE TABLE quorumeter.counter (n int); INSERT INTO quorumeter.counter VALUES (0);"
+READ_COUNTER = "SELECT n FROM quorumeter.counter;"
+_INCREMENT = "UPDATE quorumeter.counter SET n = n + 1"
 _CALL = re.compile(r'db\.(?:getSiblingDB\("(\w+)"\)\.)?(admin|run)Command\((.*)\)((?:\.\w+)*)')
+
+
+def increment_with_psycopg(url):
+    """The client has its default settings, including any timeouts and retries."""
+    with psycopg.connect(url, password=SECRET) as connection:
+        connection.execute(_INCREMENT)
+        connection.commit()
+
+
+def increment_with_pymysql(port):
+    """The client has its default settings, including any timeouts and retries."""
+    with pymysql.connect(host=HOST, port=port, user="quorumeter", password=SECRET) as connection:
+        connection.cursor().execute(_INCREMENT)
+        connection.commit()
 
 
 def mongosh(client, code):

@@ -1,6 +1,7 @@
 """The memo for MongoDB, added to a client's connection string."""
 
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
@@ -32,7 +33,7 @@ def test_memo_works_from_configuration_to_failover(start_stock):
     memo = memo_for("mongodb", ack="majority")
     (options,) = memo.code("Change")
     hosts = ",".join(f"{HOST}:{servers.port(index)}" for index in range(3))
-    url = f"mongodb://quorumeter:{SECRET}@{hosts}/?replicaSet=quorumeter&retryWrites=false"
+    url = f"mongodb://quorumeter:{SECRET}@{hosts}/?replicaSet=quorumeter"
 
     def primary():
         wait_until(servers.is_whole, "the members do not follow", 90)
@@ -53,9 +54,16 @@ def test_memo_works_from_configuration_to_failover(start_stock):
         assert not verify(lambda: keys.insert_one({}))
         keys.insert_one({"_id": "one down"})
         servers.crash(other_secondary)
-        with pytest.raises((WriteConcernError, NotPrimaryError)):
-            keys.insert_one({"_id": "two down"})
+        assert "each write waits 5 s and fails" in memo.results["New risk"]
+        began_s = time.monotonic()
+        # If the primary steps down during the wait, the driver looks for another one to retry on.
+        with pytest.raises((WriteConcernError, NotPrimaryError, ServerSelectionTimeoutError)):
+            keys.update_one({"_id": "one down"}, {"$inc": {"n": 1}})
+        assert time.monotonic() - began_s >= 4.9
         wait_until(lambda: not servers.leads(servers.url(first)), "the primary stays")
+        login = {"username": "quorumeter", "password": SECRET}
+        with pymongo.MongoClient(HOST, servers.port(first), directConnection=True, **login) as old:
+            assert old.shop.keys.find_one("one down")["n"] == 1
         assert "serverSelectionTimeoutMS" in memo.results["New risk"]
         with (
             pymongo.MongoClient(url, w=1, serverSelectionTimeoutMS=500) as impatient,

@@ -7,6 +7,11 @@ from hypothesis import strategies as st
 
 from orchestration.engines.postgres.syntax import listed_names, quorum_of, standby_names
 from tests.cluster.nodes import wait_until
+from tests.orchestration.engines.runbooks.clients import (
+    ADD_COUNTER,
+    READ_COUNTER,
+    increment_with_psycopg,
+)
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST, blocked
 
@@ -42,14 +47,16 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
     assert "commits block until a standby returns" in memo.results["New risk"]
     servers.crash(1)
     servers.write(0, "one down")
+    servers.sql(0, ADD_COUNTER)
     assert not is_verified(servers, memo)
     servers.crash(2)
-    with blocked(servers.write, 0, "two down"):
+    with blocked(increment_with_psycopg, servers.url(0)):
         servers.boot(2)
+    assert servers.sql(0, READ_COUNTER) == [["1"]]
 
     # Only db-3 has these. After its restart, it reports less as received than db-2 has replayed.
-    acknowledged = ["one down", "two down", *(f"key {number}" for number in range(100))]
-    servers.write(0, *acknowledged[2:])
+    acknowledged = ["one down", *(f"key {number}" for number in range(100))]
+    servers.write(0, *acknowledged[1:])
     servers.crash(0)
     servers.reboot(2)
     servers.boot(1)

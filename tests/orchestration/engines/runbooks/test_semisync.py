@@ -19,6 +19,11 @@ from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.owners import GUEST, RIGHTS, admit
+from tests.orchestration.engines.runbooks.clients import (
+    ADD_COUNTER,
+    READ_COUNTER,
+    increment_with_pymysql,
+)
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.semisync import (
     PROMOTABLE,
@@ -90,21 +95,20 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
     servers.write(0, "one down")
     assert (described(servers).revealed.quorum, servers.unconfirmed()) == (k, 0)
     assert "commits block for up to 10 s, and then succeed" in memo.results["New risk"]
-    servers.shut_down(2)
-    began_s = time.monotonic()
-    servers.write(0, "two down")
-    assert time.monotonic() - began_s >= 9.9
+    check_commit_without_replicas(servers, replicas[1:])
     fallen_back = runbook_after(servers, k=k)
     assert "has fallen back" in fallen_back.now
     assert "your failover tool" in " ".join(step.text for step in fallen_back.rollback)
-    servers.boot(2)
+    for index in replicas[1:]:
+        servers.boot(index)
     _, on_replica = verification
-    wait_until(lambda: Operator(servers.sql, [2]).verify([on_replica]), "it acknowledges", 60)
+    of_restarted = Operator(servers.sql, replicas[1:])
+    wait_until(lambda: of_restarted.verify([on_replica]), "they acknowledge", 60)
     operator.apply(memo.pastes("If writes block")[1:])
     wait_until(lambda: not operator.verify(verification[:1]), "Verify misses a replica", 60)
 
-    acknowledged = ["all up", "one down", "two down", *(f"key {number}" for number in range(30))]
-    servers.write(0, *acknowledged[3:])
+    acknowledged = ["all up", "one down", *(f"key {number}" for number in range(30))]
+    servers.write(0, *acknowledged[2:])
     assert described(servers).revealed.quorum == k
     servers.crash(0)
     servers.boot(1)
@@ -239,6 +243,16 @@ def test_select_limit_of_the_server_hides_no_rows(start_stock):
     of_sweep = cluster.contents(cluster.leader_url)
     cluster.disconnect()
     assert (len(of_drill), len(of_sweep)) == (30, 30)
+
+
+def check_commit_without_replicas(servers, remaining):
+    servers.sql(0, ADD_COUNTER)
+    for index in remaining:
+        servers.shut_down(index)
+    began_s = time.monotonic()
+    increment_with_pymysql(servers.port(0))
+    assert time.monotonic() - began_s >= 9.9
+    assert servers.sql(0, READ_COUNTER) == [["1"]]
 
 
 def check_switch_stalls_a_replica(servers, operator):
