@@ -18,7 +18,9 @@ from orchestration.engines.valkey.revealed import APPEND_ONLY, SERVICE, WAIT
 RECEIVED = "slave_read_repl_offset"
 # It must expire before the client's own timeout. By default, redis-py gives up after 5 s, and then
 # sends the write again, up to ten times.
-ADVISED_TIMEOUT_MS = 1_000
+WAIT_MS = 1_000
+# Even a healthy replica can take over a second to report that it has flushed a write.
+WAITAOF_MS = 3_000
 # With `appendfsync everysec`, even a crash of the process can lose writes while the disk is busy.
 _PERSISTENCE = {"appendonly": "yes", "appendfsync": "always"}
 
@@ -34,7 +36,7 @@ def runbook(policy: Policy) -> Runbook:
     unblock = Step(
         "Until the replicas are back, have the application send this instead, and accept any "
         "reply. A failover can then lose writes.",
-        f"{_wait(policy, 0)} {ADVISED_TIMEOUT_MS}",
+        f"{_wait(policy, 0)} {_timeout_ms(policy)}",
     )
     return Runbook(
         title=f"Send `{_wait(policy, policy.k)}`" if policy.k else "Use asynchronous replication",
@@ -50,7 +52,7 @@ def runbook(policy: Policy) -> Runbook:
         drill_url=with_parameters(policy.url, {"replicas": policy.k}) if policy.url else "",
         conditions=tuple(_conditions(policy)),
         too_few=(
-            f"{if_too_few(policy)}, `{name}` times out after {ADVISED_TIMEOUT_MS // 1_000} s and "
+            f"{if_too_few(policy)}, `{name}` times out after {_timeout_ms(policy) // 1_000} s and "
             "reports too few acknowledgments. Waiting writes can fill the application's pool and "
             "stop its reads too."
         ),
@@ -68,6 +70,10 @@ def _wait_name(policy: Policy) -> str:
 
 def _wait(policy: Policy, k: int) -> str:
     return f"WAITAOF 1 {k}" if _uses_waitaof(policy) else f"WAIT {k}"
+
+
+def _timeout_ms(policy: Policy) -> int:
+    return WAITAOF_MS if _uses_waitaof(policy) else WAIT_MS
 
 
 def _result_noun(policy: Policy) -> str:
@@ -90,12 +96,17 @@ def _seen(policy: Policy, name: str) -> list[str]:
 
 
 def _lacks_append_only_file(policy: Policy) -> bool:
-    return _seen(policy, APPEND_ONLY)[-1:] == ["no"]
+    """At k=0, the user accepts data loss, and would not want each write to wait for the disk."""
+    if not policy.k:
+        return False
+    if policy.is_existing:
+        return _seen(policy, APPEND_ONLY)[-1:] == ["no"]
+    return not parameters(policy)
 
 
-def _had_local_persistence(policy: Policy) -> bool:
-    """Whether local runs turned on the append-only file. An existing cluster is left as it is."""
-    return not policy.is_existing and bool(parameters(policy))
+def _adds_append_only_file(policy: Policy) -> bool:
+    was_measured_locally = not policy.is_existing and bool(parameters(policy))
+    return was_measured_locally or _lacks_append_only_file(policy)
 
 
 def _now(policy: Policy) -> str:
@@ -120,11 +131,12 @@ def _turn_on_persistence(policy: Policy) -> Step:
         "file is complete once `INFO persistence` shows `aof_rewrite_in_progress:0`."
     )
     if _lacks_append_only_file(policy):
+        option = "" if policy.is_existing else " with `--ack fsync`"
         text += (
             " Every write then also waits for the disk, which the measured cost does not include, "
-            "so repeat the sweep. If `CONFIG` is disabled, use your provider's settings. To do "
-            "without the file, make sure instead that a crashed primary never restarts "
-            "automatically."
+            f"so repeat the sweep{option}. If `CONFIG` is disabled, use your provider's "
+            "settings. To do without the file, make sure instead that a crashed primary never "
+            "restarts automatically."
         )
     # Adding appendonly to the file and restarting would start the server without its data.
     commands = [f"CONFIG SET {name} {value}" for name, value in _PERSISTENCE.items()]
@@ -133,7 +145,7 @@ def _turn_on_persistence(policy: Policy) -> Step:
 
 
 def _change(policy: Policy) -> Iterator[Step]:
-    if _had_local_persistence(policy) or _lacks_append_only_file(policy):
+    if _adds_append_only_file(policy):
         yield _turn_on_persistence(policy)
     if not policy.k:
         yield Step("Clients need no `WAIT`; replication is asynchronous by default.")
@@ -142,9 +154,9 @@ def _change(policy: Policy) -> Iterator[Step]:
         "Have the application send this after each write, unless it does already, on the same "
         "connection and outside `MULTI`. The write counts as acknowledged only if the "
         f"{_result_noun(policy)} is at least {policy.k}. Otherwise, it still remains on the "
-        f"primary. The client's socket timeout must exceed these {ADVISED_TIMEOUT_MS} ms, or else "
+        f"primary. The client's socket timeout must exceed these {_timeout_ms(policy)} ms, or else "
         "the client may retry the write and apply it more than once.",
-        f"{_wait(policy, policy.k)} {ADVISED_TIMEOUT_MS}",
+        f"{_wait(policy, policy.k)} {_timeout_ms(policy)}",
     )
 
 
@@ -163,7 +175,7 @@ def _verification(policy: Policy) -> Iterator[Step]:
         "Then send these on one connection. The key expires after a second. The last "
         f"{_result_noun(policy)} must be {replicas}, or else a replica does not acknowledge "
         "writes.",
-        f"SET quorumeter_verify 1 EX 1\n{_wait(policy, replicas)} {ADVISED_TIMEOUT_MS}",
+        f"SET quorumeter_verify 1 EX 1\n{_wait(policy, replicas)} {_timeout_ms(policy)}",
     )
 
 
@@ -174,12 +186,12 @@ def _undo(policy: Policy) -> Iterator[Step]:
     if earlier and earlier[0]:
         yield Step(
             "Revert the change to the application. An earlier run's address asked for this.",
-            f"{earlier[0]} {ADVISED_TIMEOUT_MS}",
+            f"{earlier[0]} {_timeout_ms(policy)}",
         )
     elif policy.k:
         yield Step(f"Remove the `{_wait_name(policy)}` that you added to the application.")
     # A memo that follows the change must still be able to undo it.
-    if _had_local_persistence(policy) or "no" in _seen(policy, APPEND_ONLY):
+    if _adds_append_only_file(policy) or (policy.k and "no" in _seen(policy, APPEND_ONLY)):
         yield Step(
             "On every server where you turned on the append-only file, restore the values that "
             "you saved. These are the defaults.",
@@ -200,9 +212,9 @@ def _after_failover(policy: Policy) -> str:
 def _restart_risk(policy: Policy) -> Iterator[str]:
     if _lacks_append_only_file(policy):
         yield (
-            "The primary has no append-only file. If it crashes and restarts at once, all replicas "
-            "copy its outdated data and lose acknowledged writes. The first step of Change "
-            "prevents that, at a cost that was not measured."
+            "The measured primary has no append-only file. If it crashes and restarts at once, all "
+            "replicas copy its outdated data and lose acknowledged writes. The first step of "
+            "Change prevents that, at a cost that was not measured."
         )
 
 

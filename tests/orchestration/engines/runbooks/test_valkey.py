@@ -74,8 +74,9 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
     with redis.Redis(HOST, servers.port(0)) as on_defaults:
         assert acknowledgments(on_defaults, f"INCR two-down\n{wait}") == 0
     assert send(servers, 0, "GET two-down") == b"1"
-    assert "times out after 1 s and reports too few acknowledgments" in memo.results["New risk"]
-    assert "socket timeout must exceed these 1000 ms" in memo["Change"]
+    timeout_s = 3 if ack == "waitaof" else 1
+    assert f"times out after {timeout_s} s and reports too few" in memo.results["New risk"]
+    assert f"socket timeout must exceed these {timeout_s}000 ms" in memo["Change"]
     servers.boot(2)
     wait_until(lambda: write(0, "acknowledged") == 1, "no replica acknowledges")
 
@@ -129,6 +130,14 @@ def test_restart_of_the_primary_loses_writes_until_the_memos_remedy_is_applied(s
     assert not any(step.code for step in existing(after).rollback)
     send(servers, 0, later.rollback[-1].code)
     assert sorted(send(servers, 0, "CONFIG GET append*")) == sorted(original)
+
+
+@pytest.mark.parametrize("ack", ["memory", "fsync"])
+def test_local_run_without_an_append_only_file_gets_the_warning(ack):
+    memo = memo_for("valkey", ack=ack)
+    assert ("has no append-only file" in memo.answer) is (ack == "memory")
+    assert "CONFIG SET appendonly yes" in memo["Change"]
+    assert "CONFIG SET appendonly no" in memo["Undo"]
 
 
 def test_run_that_did_not_record_the_append_only_file_gets_only_the_condition():
