@@ -193,7 +193,7 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
     if policy.k:
         guarantee = filter(None, [*_guarantees(policy), runbook.safe_failover])
         shown.append(prose("Data loss (RPO)", guarantee, runbook.conditions))
-        shown.append(prose("Stale reads", [_current_reads(policy)]))
+        shown.append(prose("Stale reads", [_current_reads(policy, runbook)]))
     if not policy.is_existing:
         shown.append(prose("Downtime (RTO)", [_availability(policy), *runbook.downtime_notes]))
     return shown, [
@@ -250,11 +250,13 @@ def _guarantees(policy: Policy) -> Iterator[str]:
         yield f"That no longer holds after a failover to {series(exposed, 'or')}."
 
 
-def _current_reads(policy: Policy) -> str:
-    leader, follower = policy.engine.leader_noun, policy.engine.follower_noun
+def _current_reads(policy: Policy, runbook: Runbook) -> str:
+    follower = policy.engine.follower_noun
+    setting = f" ({code(runbook.apply_setting)})" if runbook.apply_setting else ""
     return (
-        f"k alone does not make a {follower}'s reads current: a read is sure to see an "
-        f"acknowledged write only on the current {leader}, or on a {follower} that has applied it."
+        f"k alone does not make a {follower}'s reads current: they are sure to include every "
+        f"acknowledged write only if each write waits until every {follower} has applied it"
+        f"{setting}."
     )
 
 

@@ -184,7 +184,8 @@ class Runbook:
             of writes, and on the operator's choices.
         loss_causes: sentences on how a drill can lose writes despite this k.
         cautions: what the readings show that puts the cost or the protection in doubt.
-        drill_url: `Policy.url` with this k, if clients choose k; otherwise empty.
+        drill_url: what a drill needs in place of `Policy.url`, such as this k if clients choose k.
+        apply_setting: the setting with which an acknowledgment means that reads see the write.
         conditions: sentences on when an acknowledged write is on fewer than k followers after all.
         too_few: a sentence on what happens to writes while too few followers are reachable.
         downtime_notes: sentences on what makes a real failover slower than the measured ones.
@@ -206,6 +207,7 @@ class Runbook:
     loss_causes: str = ""
     cautions: tuple[str, ...] = ()
     drill_url: str = ""
+    apply_setting: str = ""
     conditions: tuple[str, ...] = ()
     too_few: str = ""
     downtime_notes: tuple[str, ...] = ()

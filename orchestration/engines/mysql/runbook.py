@@ -19,6 +19,7 @@ from orchestration.engines.interface.runbook import (
 )
 from orchestration.engines.mysql.dialect import Dialect, dialect_of, dialect_seen
 from orchestration.engines.mysql.revealed import configured_k
+from orchestration.load.contract.mysql.url import database_of, with_database
 from orchestration.text import count, exact, series
 
 DEFAULT_TIMEOUT_MS = 10_000
@@ -87,8 +88,8 @@ def runbook(policy: Policy) -> Runbook:
         ),
         after_failover=" ".join(_after_failover(policy, dialect, planned)),
         too_few=(
-            f"{if_too_few(policy)}, commits {_blocking(dialect, planned)}. Blocked commits fill "
-            "the application's pool, which stops its reads too."
+            f"{if_too_few(policy)}, commits {_blocking(dialect, planned)}. Blocked commits can "
+            "fill the application's pool and stop its reads too."
         ),
         loss_causes=(
             f"Either `{dialect.timeout}` expired before the failover, or the promoted replica had "
@@ -98,6 +99,7 @@ def runbook(policy: Policy) -> Runbook:
         conditions=tuple(_conditions(dialect, planned)),
         failover=() if policy.is_existing else _failover(policy, dialect),
         untested=tuple(_untested(policy, dialect)),
+        drill_url=_drill_url(policy),
         attach_notes=("Also pass the URL of every replica with `--follower`.",),
     )
 
@@ -114,9 +116,15 @@ def _asynchronous(policy: Policy, dialect: Dialect) -> Runbook:
         title=title,
         now=_now(policy, dialect),
         configuration=tuple(change),
+        drill_url=_drill_url(policy),
         rollback=tuple(_undo(policy, dialect)) if policy.now.settings else (),
         failover=() if policy.is_existing else _failover(policy, dialect),
     )
+
+
+def _drill_url(policy: Policy) -> str:
+    """Unlike a sweep, a drill needs one of the user's databases for its table."""
+    return with_database(policy.url, database_of(policy.url) or "DATABASE")
 
 
 # --- statements about the cluster -----------------------------------------------------------------

@@ -9,7 +9,7 @@ from typing import Any
 
 from orchestration.engines.interface.runbook import Policy, Runbook, Step
 from orchestration.engines.postgres import checks
-from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
+from orchestration.engines.postgres.change import APPLY_SETTING, BLOCKED_POOL, CANCELED_WAIT, Change
 from orchestration.engines.postgres.syntax import SYNCHRONOUS_COMMIT
 from orchestration.text import count
 
@@ -70,6 +70,7 @@ def runbook(policy: Policy) -> Runbook:
             "Without `synchronous_mode_strict`, a primary that has no standby commits alone. "
             "`patronictl failover` can then promote a standby that is missing those commits."
         ),
+        apply_setting=APPLY_SETTING,
         cautions=(*change.cautions(), *_tag_cautions(change)),
         conditions=(
             (

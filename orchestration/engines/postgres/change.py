@@ -10,9 +10,9 @@ from orchestration.engines.postgres.syntax import (
     SYNCHRONOUS_COMMIT,
     WITHOUT_WAIT,
     is_listed,
-    is_too_wide,
     listed_names,
     literal,
+    must_be_replaced,
     quorum_of,
     standby_names,
     standbys_to_list,
@@ -20,7 +20,8 @@ from orchestration.engines.postgres.syntax import (
 )
 from orchestration.text import count, series
 
-BLOCKED_POOL = "Blocked commits fill the application's pool, which stops its reads too."
+BLOCKED_POOL = "Blocked commits can fill the application's pool and stop its reads too."
+APPLY_SETTING = f"synchronous_commit = {SYNCHRONOUS_COMMIT['apply']}"
 CANCELED_WAIT = (
     "`statement_timeout` does not end a commit's wait for standbys. A commit whose wait is "
     "canceled reports success with a warning, and can be lost. Commits of sessions that set "
@@ -216,16 +217,13 @@ class Change:
 
     def _has_priced_list(self, reading: Reading) -> bool:
         """Whether the setting lists the standbys whose cost the memo states. No other is kept."""
-        setting, standbys = reading.standby_names or "", reading.standbys
+        setting = reading.standby_names or ""
         rejected = self.policy.left_out if self.policy.has_chosen_names else ()
         if any(is_listed(name, setting) for name in rejected):
             return False
         if self._is_managed:  # the manager writes the list
             return True
-        if is_too_wide(setting, len(reading.other_receivers)):
-            return False
-        priced = standbys_to_list(self.policy.k, setting, standbys, standbys, is_chosen=False)
-        return all(is_listed(name, setting) for name in priced)
+        return not must_be_replaced(setting, reading.standbys, len(reading.other_receivers))
 
     def _has_policy(self, reading: Reading) -> bool:
         if reading.k != self.policy.k or not self._has_priced_list(reading):

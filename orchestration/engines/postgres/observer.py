@@ -25,9 +25,9 @@ from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgr
 from orchestration.engines.postgres.managers import title_of
 from orchestration.engines.postgres.queries import error_of
 from orchestration.engines.postgres.syntax import (
-    is_too_wide,
     listed_names,
     literal,
+    must_be_replaced,
     standbys_to_list,
 )
 from orchestration.errors import UsageError
@@ -155,7 +155,8 @@ class WatchedPostgres(AttachedPostgres):
         proposed = [listing(k, is_chosen=is_chosen) for k in range(1, len(names) + 1)]
         current = None
         # The memo replaces such a setting, and its wait may be that of no standby.
-        is_replaced = not manager and is_too_wide(setting, len(state.quorum_setting.others))
+        other_receivers = len(state.quorum_setting.others)
+        is_replaced = not manager and must_be_replaced(setting, names, other_receivers)
         if 0 < state.k <= len(names) and not is_replaced:
             in_force = listing(state.k, is_chosen=False)
             current = in_force._replace(is_by_priority=state.is_by_priority)

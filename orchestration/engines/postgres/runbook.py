@@ -12,7 +12,7 @@ from orchestration.engines.interface.runbook import (
     safe_failover,
 )
 from orchestration.engines.postgres import checks
-from orchestration.engines.postgres.change import BLOCKED_POOL, CANCELED_WAIT, Change
+from orchestration.engines.postgres.change import APPLY_SETTING, BLOCKED_POOL, CANCELED_WAIT, Change
 from orchestration.engines.postgres.revealed import AUTO_FILE
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
@@ -73,6 +73,7 @@ def runbook(policy: Policy) -> Runbook:
         ),
         cautions=tuple(_cautions(change)),
         conditions=(CANCELED_WAIT,),
+        apply_setting=APPLY_SETTING,
         failover=_failover(policy),
         untested=("failovers with the standbys restricted by zone",) if policy.wait.among else (),
     )

@@ -72,9 +72,17 @@ def standbys_to_list(
     return next((names for names in (listed, counted) if len(names) >= k), standbys)
 
 
-def is_too_wide(setting: str, other_receivers: int) -> bool:
-    """Whether a wildcard lets receivers that are not standbys complete the quorum on their own."""
-    return listed_names(setting) == ["*"] and quorum_of(setting) <= other_receivers
+def must_be_replaced(setting: str, standbys: Sequence[str], other_receivers: int) -> bool:
+    """Whether neither the estimate nor the memo can keep this list.
+
+    That is so if a wildcard lets receivers that are not standbys complete the quorum on their own,
+    or if fewer than k listed standbys are connected while others are.
+    """
+    k = quorum_of(setting)
+    if listed_names(setting) == ["*"]:
+        return k <= other_receivers
+    listed = [name for name in standbys if is_listed(name, setting)]
+    return len(listed) < min(k, len(standbys))
 
 
 def is_listed(name: str, setting: str) -> bool:

@@ -10,10 +10,11 @@ from orchestration.commands.advise.report import _reasons, document
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.selection import Subject, select
 from orchestration.commands.advise.summary import Conditions
-from orchestration.engines.interface.spec import Attached
+from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.joined import advise
 from tests.orchestration.commands.advise.local_runs import KNOWN, losses, measured
+from tests.orchestration.commands.advise.sweeps import attached
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_of
 from tests.orchestration.report.simulated import sweep, trial, write_run
 
@@ -99,3 +100,15 @@ def test_no_run_is_suggested_for_a_k_that_is_ruled_out():
     (suggestion,) = (line for line in _reasons(advice) if "quorumeter chaos" in line)
     assert suggestion.startswith("k=1-2: ")
     assert "--k 1-2" in suggestion
+
+
+@pytest.mark.parametrize(("path", "database"), [("", "DATABASE"), ("/shop", "shop")])
+def test_drill_of_mysql_has_a_database_or_a_placeholder(tmp_path, answer, path, database):
+    """A sweep needs no database in its address."""
+    location = Attached(f"mysql://tester@db1.example,db2.example{path}")
+    spec = ClusterSpec(engine="mysql", followers=2, location=location)
+    manifest = attached({"quorum": 0}, (0, 1), "mysql") | {"clusters": [msgspec.to_builtins(spec)]}
+    rows = [row | {"ack": "fsync"} for row in sweep((0, 1), n=2)]
+    write_run(tmp_path / "sweep" / "1", rows, **manifest)
+    url = f"mysql://tester@db1.example,db2.example/{database}"
+    assert f"quorumeter drill {url} --expect" in answer().memo.answer

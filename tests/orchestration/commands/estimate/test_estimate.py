@@ -797,6 +797,13 @@ def test_only_a_manager_replaces_the_one_listed_standby(monkeypatch, manager, wi
     assert estimated.quorums[0].consequences.without_fastest_ms == without_ms
 
 
+def test_list_that_the_memo_replaces_is_not_priced(monkeypatch):
+    selection = selection_of(monkeypatch, "FIRST 1 (gone)", "async async async")
+    assert selection == Selection(
+        [Listing(k, ("near", "mid", "far")) for k in (1, 2, 3)], None, ("near", "mid", "far")
+    )
+
+
 def test_standbys_without_a_name_are_distinguished(monkeypatch):
     """Each calls itself "walreceiver" then."""
     names = enumerate(["walreceiver"] * 2 + ["s3"])

@@ -69,7 +69,7 @@ class Owner:
             name, *arguments = shlex.split(command)
             if name == "drill":
                 self.measure(name, *arguments, *NO_FAULT)
-            elif arguments == ["--attach"]:
+            elif arguments == ["--attach", "URL"]:
                 self.sweep()
             elif "FILE" in arguments:
                 self._sweep_application(arguments)

@@ -158,6 +158,24 @@ def test_kept_list_is_checked_before_commits_wait_for_it(servers):
         servers.boot(1)
 
 
+def test_reads_are_current_only_if_commits_wait_for_every_standby_to_apply_them(servers):
+    runbook = runbook_for(servers, k=2)
+    apply(servers, runbook)
+    read = "SELECT count(*) FROM quorumeter.kv WHERE key = '{}';"
+    servers.sql(2, "SELECT pg_wal_replay_pause();")
+    try:
+        is_paused = "SELECT pg_get_wal_replay_pause_state();"
+        wait_until(lambda: servers.sql(2, is_paused) == [["paused"]], "the pause")
+        servers.write(0, "flushed")
+        assert servers.sql(2, read.format("flushed")) == [["0"]]
+        applied = f"SET {runbook.apply_setting}; {INSERT.format('applied')}"
+        with blocked(servers.sql, 0, applied):
+            servers.sql(2, "SELECT pg_wal_replay_resume();")
+        assert [servers.sql(index, read.format("applied")) for index in (1, 2)] == [[["1"]]] * 2
+    finally:
+        servers.sql(2, "SELECT pg_wal_replay_resume();")
+
+
 def test_change_to_k0_is_verified(servers):
     configure(servers, NAMES, "*")
     runbook = runbook_for(servers, k=0)

@@ -264,7 +264,7 @@ def check_switch_stalls_a_replica(servers, operator):
 
 
 def check_blocked_commits(servers, runbook):
-    assert "block until a replica returns. Blocked commits fill" in runbook.too_few
+    assert "block until a replica returns. Blocked commits can fill" in runbook.too_few
     release, resume = runbook.emergency
     read = "SELECT name FROM quorumeter.kv WHERE name = 'blocked';"
     servers.sql(1, "STOP REPLICA;")
