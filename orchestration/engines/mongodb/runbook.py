@@ -108,8 +108,9 @@ def _verification(policy: Policy) -> Iterator[Step]:
         "writeConcern": {"w": policy.followers + 1, "wtimeout": WAIT_TIMEOUT_MS},
     }
     text = (
-        "Then run this, which deletes nothing. It reports a write concern error unless the "
-        f"application's writes reach {count(policy.followers, 'secondary')}."
+        "While the application still writes, run this, which deletes nothing. It reports a write "
+        "concern error unless the application's writes reach "
+        f"{count(policy.followers, 'secondary')}."
     )
     if policy.left_out:
         text += " An excluded secondary counts too, so add 1 to `w` for each that is not delayed."

@@ -89,7 +89,7 @@ def runbook(policy: Policy) -> Runbook:
         after_failover=" ".join(_after_failover(policy, dialect, planned)),
         too_few=(
             f"{if_too_few(policy)}, commits {_blocking(dialect, planned)}. Blocked commits can "
-            "fill the application's pool and stop its reads too."
+            "fill the application's pool and stop its reads."
         ),
         loss_causes=(
             f"Either `{dialect.timeout}` expired before the failover, or the promoted replica had "
@@ -124,7 +124,7 @@ def _asynchronous(policy: Policy, dialect: Dialect) -> Runbook:
 
 def _drill_url(policy: Policy) -> str:
     """Unlike a sweep, a drill needs one of the user's databases for its table."""
-    return with_database(policy.url, database_of(policy.url) or "DATABASE")
+    return with_database(policy.url, database_of(policy.url) or "YOUR_DATABASE")
 
 
 # --- statements about the cluster -----------------------------------------------------------------
@@ -275,8 +275,8 @@ def _failover_tool(policy: Policy, dialect: Dialect, settings: Mapping[str, str]
     on_promotion = f"Make your failover tool run this on a new {source}, before it accepts writes."
     if policy.followers == policy.k:
         on_promotion += (
-            f" Commits then {_blocking(dialect, settings)}. To continue unprotected instead, run "
-            f"it only after the old {source} has rejoined."
+            f" Too few replicas remain then, so commits {_blocking(dialect, settings)}. To "
+            f"continue unprotected instead, run it only after the old {source} has rejoined."
         )
     yield _lasting(dialect, on_promotion, {dialect.switch: "ON"}, _start_waiting(dialect))
     yield _lasting(

@@ -17,6 +17,7 @@ from orchestration.engines.postgres.revealed import AUTO_FILE
 from orchestration.engines.postgres.syntax import (
     STANDBY_NAMES,
     SYNCHRONOUS_COMMIT,
+    WITHOUT_WAIT,
     is_listed,
     listed_names,
     literal,
@@ -239,6 +240,9 @@ def _by_zone(policy: Policy) -> list[Step]:
 
 
 def _undo(change: Change) -> Iterator[Step]:
+    before = change.before
+    if change.sets_level and before.level in WITHOUT_WAIT and before.standby_names:
+        yield from _restore_level_first()
     yield _restore_settings(change)
     policy = change.policy
     if not policy.zones and _k_after_failover(policy) < policy.k:
@@ -246,6 +250,21 @@ def _undo(change: Change) -> Iterator[Step]:
             "If you added the change to your failover procedure, remove it there too, or else the "
             "next failover applies it again."
         )
+
+
+def _restore_level_first() -> Iterator[Step]:
+    """A commit that is waiting already would go on to wait for the former list, maybe forever."""
+    yield Step(
+        "On every server, run only the saved statement for `synchronous_commit`, and then this.",
+        RELOAD,
+        "sql",
+    )
+    yield Step(
+        "On the primary, repeat this until it returns 0. A commit that still waits could block "
+        "once the former list of standbys is back.",
+        "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep';",
+        "sql",
+    )
 
 
 def _restore_settings(change: Change) -> Step:

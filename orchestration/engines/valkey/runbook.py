@@ -36,7 +36,7 @@ def runbook(policy: Policy) -> Runbook:
     unblock = Step(
         "Until the replicas are back, have the application send this instead, and accept any "
         "reply. A failover can then lose writes.",
-        f"{_wait(policy, 0)} {_timeout_ms(policy)}",
+        _timed(_wait(policy, 0)),
     )
     return Runbook(
         title=f"Send `{_wait(policy, policy.k)}`" if policy.k else "Use asynchronous replication",
@@ -52,7 +52,7 @@ def runbook(policy: Policy) -> Runbook:
         drill_url=with_parameters(policy.url, {"replicas": policy.k}) if policy.url else "",
         conditions=tuple(_conditions(policy)),
         too_few=(
-            f"{if_too_few(policy)}, `{name}` times out after {_timeout_ms(policy) // 1_000} s and "
+            f"{if_too_few(policy)}, `{name}` times out after {_timeout_ms(name) // 1_000} s and "
             "reports too few acknowledgments. Waiting writes can fill the application's pool and "
             "stop its reads too."
         ),
@@ -72,8 +72,12 @@ def _wait(policy: Policy, k: int) -> str:
     return f"WAITAOF 1 {k}" if _uses_waitaof(policy) else f"WAIT {k}"
 
 
-def _timeout_ms(policy: Policy) -> int:
-    return WAITAOF_MS if _uses_waitaof(policy) else WAIT_MS
+def _timeout_ms(command: str) -> int:
+    return WAITAOF_MS if command.startswith("WAITAOF") else WAIT_MS
+
+
+def _timed(command: str) -> str:
+    return f"{command} {_timeout_ms(command)}"
 
 
 def _result_noun(policy: Policy) -> str:
@@ -150,13 +154,14 @@ def _change(policy: Policy) -> Iterator[Step]:
     if not policy.k:
         yield Step("Clients need no `WAIT`; replication is asynchronous by default.")
         return
+    wait = _wait(policy, policy.k)
     yield Step(
         "Have the application send this after each write, unless it does already, on the same "
         "connection and outside `MULTI`. The write counts as acknowledged only if the "
         f"{_result_noun(policy)} is at least {policy.k}. Otherwise, it still remains on the "
-        f"primary. The client's socket timeout must exceed these {_timeout_ms(policy)} ms, or else "
+        f"primary. The client's socket timeout must exceed these {_timeout_ms(wait)} ms, or else "
         "the client may retry the write and apply it more than once.",
-        f"{_wait(policy, policy.k)} {_timeout_ms(policy)}",
+        _timed(wait),
     )
 
 
@@ -175,7 +180,7 @@ def _verification(policy: Policy) -> Iterator[Step]:
         "Then send these on one connection. The key expires after a second. The last "
         f"{_result_noun(policy)} must be {replicas}, or else a replica does not acknowledge "
         "writes.",
-        f"SET quorumeter_verify 1 EX 1\n{_wait(policy, replicas)} {_timeout_ms(policy)}",
+        f"SET quorumeter_verify 1 EX 1\n{_timed(_wait(policy, replicas))}",
     )
 
 
@@ -186,7 +191,7 @@ def _undo(policy: Policy) -> Iterator[Step]:
     if earlier and earlier[0]:
         yield Step(
             "Revert the change to the application. An earlier run's address asked for this.",
-            f"{earlier[0]} {_timeout_ms(policy)}",
+            _timed(earlier[0]),
         )
     elif policy.k:
         yield Step(f"Remove the `{_wait_name(policy)}` that you added to the application.")

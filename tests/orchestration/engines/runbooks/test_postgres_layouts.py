@@ -147,6 +147,30 @@ def test_list_is_kept_only_if_it_has_k_connected_standbys(servers, names, k, lev
         configure(servers, NAMES, "")  # or else a failure would block the cleanup
 
 
+def test_undo_lets_waiting_commits_finish_before_it_restores_a_dead_list(servers):
+    configure(servers, "synchronous_commit", "local")
+    configure(servers, NAMES, "ANY 1 (gone)")
+    runbook = runbook_for(servers)
+    (restore_names,), (restore_level,) = servers.sql(0, runbook.configuration[0].code)
+    reload, count_waiting, reload_again = (step.code for step in runbook.rollback)
+    try:
+        apply(servers, runbook)
+        with ThreadPoolExecutor(1) as thread:
+            with frozen(servers, 1, 2):
+                commit = thread.submit(servers.write, 0, "during the undo")
+                wait_until(lambda: servers.sql(0, count_waiting) == [["1"]], "the commit's wait")
+                servers.sql(0, restore_level + reload)
+                wait_for_setting(servers, "synchronous_commit", "local")
+                assert servers.sql(0, count_waiting) == [["1"]]
+            wait_until(lambda: servers.sql(0, count_waiting) == [["0"]], "its end", 60)
+            servers.sql(0, restore_names + reload_again)
+            commit.result()
+        wait_for_setting(servers, NAMES, "ANY 1 (gone)")
+        servers.write(0, "after the undo")
+    finally:
+        configure(servers, NAMES, "")
+
+
 def test_kept_list_is_checked_before_commits_wait_for_it(servers):
     configure(servers, "synchronous_commit", "local")
     configure(servers, NAMES, 'ANY 1 ("db-2")')
