@@ -29,7 +29,6 @@ MENTIONED = {
     "rehearse --faults",
     "drill --resume",
     "estimate",
-    "sweep --attach",
     "sweep --resume",
     "worker",
 }
@@ -76,6 +75,8 @@ TYPED = {
 def test_every_command_that_is_to_be_typed_is_understood(line):
     """By the parser itself, with its values."""
     url = rf"NODE_URL|\$\w*URL|(?<=--attach )(?:URL|{FILLED_IN})"
+    line = re.sub(r"^(drill|estimate) URL", r"\1 postgresql://127.0.0.1/shop", line)
+    line = line.replace(f"--engine {FILLED_IN}", "--engine postgres")
     line = line.replace("--rate N", "--rate 10")
     name, *arguments = shlex.split(re.sub(url, "http://127.0.0.1:8000", line))
     cli.commands[name].make_context(name, arguments)

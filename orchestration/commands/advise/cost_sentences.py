@@ -134,18 +134,27 @@ def _slower_commits(measured: Option, added: Figure, advice: Advice) -> Iterator
         yield from of_estimate.slower_commits(estimate.wait_ms, estimate.consequences)
         if estimate.consequences.among:  # it has measured that case itself
             return
-    has_spare = measured.k < (measured.candidates or measured.followers)
-    if measured.engine in advice.equal_links or not has_spare:
+    if measured.engine in advice.equal_links:
         return
-    without = f"If the fastest {recorded_engine(measured.engine).follower_noun} fails"
+    fastest = f"the fastest {recorded_engine(measured.engine).follower_noun}"
+    without = f"If {fastest} fails"
     costs = {each.k: main_cost(each, advice) for each in advice.options_of(measured.engine)}
     slower = costs.get(measured.k + 1)
     if slower is None or slower.added is None:
-        yield f"{without}, it can be higher; that was not measured."
+        if _has_spare_follower(measured, advice):
+            yield f"It can be higher without {fastest} (not measured)."
     elif slower.is_overloaded:
         yield f"{without}, it can be overloaded, as k={measured.k + 1} was."
     elif capacity.is_much_slower(slower.added.bounds.least, added.value):
         yield f"{without}, it can reach {_in_ms(slower.added, sign=True)}."
+
+
+def _has_spare_follower(measured: Option, advice: Advice) -> bool:
+    """With a list by priority, only k followers count at a time, but another takes over."""
+    cluster = advice.existing.get(measured.engine)
+    if cluster and cluster.is_by_priority:
+        return measured.k < measured.followers
+    return measured.k < (measured.candidates or measured.followers)
 
 
 def _is_capacity_measured(option: Option, advice: Advice) -> bool:

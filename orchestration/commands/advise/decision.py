@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from orchestration.commands.advise.evidence import Ending, Observation
 from orchestration.commands.advise.facts import facts_of
+from orchestration.commands.advise.in_force import is_open
 from orchestration.commands.advise.load import overloaded_quorums
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
 from orchestration.engines.interface.unknown import (
@@ -79,7 +80,7 @@ def _find_cause(advice: Advice) -> Cause:
     conditions, recommended = advice.conditions, advice.recommended_options
     if not recommended and _is_every_quorum_overloaded(advice):
         return Cause.OVERLOAD
-    if not recommended and not advice.is_open:
+    if not recommended and not is_open(advice):
         return Cause.NONE_QUALIFIES
     if conditions.breached_in_rehearsal:  # that fails the memo, but rules out no k
         return Cause.BREACH_IN_REHEARSAL

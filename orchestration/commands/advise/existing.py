@@ -164,7 +164,8 @@ def _bad_news(drill: Drill) -> Iterator[str]:
     others = replace(summary, delays=[], skipped_hosts=[])  # the memo's lines have the delays
     yield from (f"{name}: {warning.cause}" for warning in sentences.warnings(others))
     for symptom in summary.skipped_hosts:
-        yield f"{name}: {sentences.skip_warning(symptom)}"
+        warning = sentences.skip_warning(symptom)
+        yield f"{name}: {warning.cause} {warning.remedy}"
 
 
 def quorum_in_words(k: int | None) -> str:

@@ -13,7 +13,7 @@ from orchestration.commands.advise.decision import (
     is_every_quorum_hidden,
 )
 from orchestration.commands.advise.facts import facts_of
-from orchestration.commands.advise.in_force import given_up
+from orchestration.commands.advise.in_force import given_up, is_eligible, is_open
 from orchestration.commands.advise.load import overload_in_words
 from orchestration.commands.advise.policy import policy_of, setting_name
 from orchestration.commands.advise.summary import MET, MISSED, Advice, Option
@@ -129,9 +129,10 @@ def _why_none(advice: Advice) -> str:
     losing = [setting_name(option, advice) for option in advice.refuted_options]
     if losing and not advice.conditions.requirements:
         return f"No k is recommended, because a drill lost data despite {series(losing)}."
-    has_weaker = any(option.answer == MET for option in advice.options)
+    possible = [option for option in advice.options if option.k and option.answer != MISSED]
+    has_weaker = not all(is_eligible(option, advice) for option in possible)
     candidate = "k that is at least today's" if has_weaker else "k"
-    if advice.is_open:
+    if is_open(advice):
         return f"Whether any {candidate} {_needs(advice)} is still inconclusive."
     return f"No {candidate} {_needs(advice)}."
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.stored import origin_of
-from orchestration.commands.advise.summary import MISSED, Advice, Option
+from orchestration.commands.advise.summary import MISSED, UNKNOWN, Advice, Option
 from orchestration.commands.estimate.sentences import shortage
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
@@ -18,6 +18,18 @@ def least_quorum(options: Sequence[Option], advice: Advice) -> int:
         if option.k == advice.in_force.get(option.engine):
             return 0 if may_lower or option.sustains == MISSED else option.k
     return 0
+
+
+def is_eligible(option: Option, advice: Advice) -> bool:
+    return option.k >= least_quorum(advice.options_of(option.engine), advice)
+
+
+def is_open(advice: Advice) -> bool:
+    """Whether another run may show that a further k meets all requirements."""
+    options = advice.options
+    if advice.conditions.only_thresholds:
+        options = [option for option in options if is_eligible(option, advice)]
+    return not options or any(option.answer == UNKNOWN for option in options)
 
 
 def production_warnings(subject: Subject, k: int) -> Iterator[str]:

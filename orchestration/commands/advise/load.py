@@ -22,6 +22,7 @@ from orchestration.findings.configurations import Configuration, configurations_
 from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.validity import with_headline
+from orchestration.findings.wording import rate_noun
 from orchestration.load.contract.behavior import merged_runs
 from orchestration.report.markup import code
 from orchestration.runs.records import Run
@@ -58,11 +59,16 @@ def _per_scheduled_task(runs: Sequence[Run]) -> float | None:
     return sum(row.offered for row in rows) / tasks if tasks else None
 
 
-def load_of(configuration: Configuration, per_task: float | None) -> Load:
+def load_of(
+    run: Run, configuration: Configuration, per_task: float | None, conditions: Conditions
+) -> Load:
     """A closed loop counts only requests, so ``per_task`` converts its rate if tasks are known."""
     if configuration.rate is not None:
         return Load(configuration.rate, configuration.kept_up)
     rate = (configuration.achieved_rate or 0.0) / (per_task or 1.0)
+    is_in_tasks = conditions.is_scenarios_rate and rate_noun(run.manifest) == "task"
+    if is_in_tasks and per_task is None:  # runs up to version 0.7.0 did not count them
+        return Load(rate, "unknown", is_closed=True)
     return Load(rate, configuration.kept_up, is_closed=True)
 
 
@@ -81,7 +87,7 @@ def deciding_sweep(newest_first: Sequence[Run], conditions: Conditions) -> Run |
         synchronous = next((each for each in configurations if each.k), None)
         if synchronous is None or why_other_workload(run, own[0]):
             continue
-        load = load_of(synchronous, requests_per_task([run], conditions))
+        load = load_of(run, synchronous, requests_per_task([run], conditions), conditions)
         if load.has_fallen_behind and load.rate <= rate_per_s:
             return run
         if load.kept_up == "yes" and load.rate < fell_behind_at:

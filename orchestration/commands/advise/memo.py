@@ -184,7 +184,7 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         return Section(heading=prefix + heading, passages=passages, **flags)
 
     shown = [
-        steps("Change", runbook.configuration),
+        steps("Change", [*_for_drill_only(option, advice, runbook), *runbook.configuration]),
         steps("Verify", runbook.verification),
         steps("Undo", runbook.rollback),
         steps("If writes block", runbook.emergency),
@@ -201,6 +201,15 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         steps("Measured with weaker durability", _weaker_runs(option, advice, policy, runbook)),
         prose("Not tested", _not_tested(option, advice, runbook)),
     ]
+
+
+def _for_drill_only(option: Option, advice: Advice, runbook: Runbook) -> Iterator[Passage]:
+    """Yield the risk of a k that the first screen does not describe."""
+    if runbook.configuration and option not in advice.described_options:
+        yield Passage(
+            f"These steps lead to k={option.k} for the drill. It is not recommended yet. "
+            f"{runbook.too_few} After a failover: {runbook.after_failover}"
+        )
 
 
 def _weaker_runs(option: Option, advice: Advice, policy: Policy, runbook: Runbook) -> list[Passage]:

@@ -11,7 +11,7 @@ from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.stats import samples_for
 from orchestration.commands.advise.cost import latencies_of
-from orchestration.commands.advise.in_force import least_quorum
+from orchestration.commands.advise.in_force import is_eligible
 from orchestration.commands.advise.joining import unusual_options
 from orchestration.commands.advise.selection import Subject
 from orchestration.commands.advise.summary import UNKNOWN, Advice, Option
@@ -47,8 +47,7 @@ def option_to_drill(advice: Advice, engine: str) -> Option | None:
     for option in advice.recommended_options:
         if option.engine == engine:
             return option
-    options = advice.options_of(engine)
-    eligible = [option for option in options if option.k >= least_quorum(options, advice)]
+    eligible = [option for option in advice.options_of(engine) if is_eligible(option, advice)]
     return next((option for option in eligible if option.quorum and option.answer == UNKNOWN), None)
 
 
@@ -133,10 +132,12 @@ class NextRuns(NamedTuple):
             return f"not measured; {self._on_hidden(hidden, 'sweep')}"
         if self.subject.estimate:  # it would outrank a local or a synthetic sweep
             manager = self.subject.estimate.revealed.manager
-            option = " --set-quorum CMD" if manager and not service_named(manager) else ""
+            command = "quorumeter sweep --attach URL"
+            if manager and not service_named(manager):
+                command += " --set-quorum CMD"
             return (
-                "not measured by the estimate; in staging, run `quorumeter sweep --attach URL"
-                f"{option}`, and pass its folder to `advise`"
+                f"not measured by the estimate; in staging, run {code(command)}, and pass its "
+                "folder to `advise`"
             )
         return "not measured; run `quorumeter sweep`"
 

@@ -11,7 +11,7 @@ from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.decision import decide
 from orchestration.commands.advise.existing import ANY_DRILL
 from orchestration.commands.advise.headline import headline
-from orchestration.commands.advise.in_force import least_quorum
+from orchestration.commands.advise.in_force import given_up, least_quorum
 from orchestration.commands.advise.next_command import option_to_drill
 from orchestration.commands.advise.policy import (
     is_measured_differently,
@@ -127,11 +127,8 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
     for option in advice.refuted_options:
         causes = runbook_of(policy_of(option, advice)).loss_causes
         yield Caution(causes or f"k={option.k} did not keep its guarantee.", drills.LEAVE_OUT)
-    for option in advice.described_options:
-        if option.hidden:
-            yield from hidden.warnings(option.hidden, option, advice)
-        elif option in advice.recommended_options:
-            yield from _about_setting(option, advice)
+    for option in _options_with_steps(advice):
+        yield from _about_setting(option, advice)
     recommended = advice.recommended_options
     if untested := [
         each for each in recommended if each.k and not each.is_tested_beyond_rehearsals
@@ -156,16 +153,17 @@ def _before_drill(advice: Advice) -> Iterator[Caution]:
     option = _undrilled_option(advice)
     if option is None or option.hidden or option in advice.recommended_options:
         return
-    runbook = runbook_of(policy_of(option, advice))
-    if runbook.configuration:
-        yield from map(Caution, runbook.cautions)
+    if runbook_of(policy_of(option, advice)).configuration:
         yield Caution(
-            f"The memo's steps lead to k={option.k}, which is not recommended yet.",
-            "Apply them in staging, and cause a failover during this drill.",
+            f"This drill requires k={option.k}, so first follow Change in staging.",
+            given_up(option, advice),
         )
 
 
 def _about_setting(option: Option, advice: Advice) -> Iterator[Caution]:
+    if option.hidden:
+        yield from hidden.warnings(option.hidden, option, advice)
+        return
     policy = policy_of(option, advice)
     yield from map(Caution, runbook_of(policy).cautions)
     can_exclude = policy.engine.takes_names
@@ -175,6 +173,8 @@ def _about_setting(option: Option, advice: Advice) -> Iterator[Caution]:
             "there, and is then lost in a failover to another server.",
             f"Avoiding that requires k={len(policy.left_out) + 1}.",
         )
+    if option not in advice.recommended_options:
+        return
     if surplus_candidates(option, advice):
         yield Caution(f"{how_to_price_list(option).capitalize()}.")
     if is_measured_differently(option, advice):

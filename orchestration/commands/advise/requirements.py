@@ -261,7 +261,15 @@ class _Checker:
 
     def check(self, requirement: Threshold) -> _Check:
         check = self.answer(requirement)
+        if check.answer == UNKNOWN and self._cannot_ever_meet(requirement):
+            check = check._replace(answer=MISSED)
         return _Check(check.answer, about(requirement, check.why))
+
+    def _cannot_ever_meet(self, requirement: Threshold) -> bool:
+        """No run can show that k=0 loses nothing, so only a higher k can keep the result open."""
+        forbids_loss = requirement.quantity == LOST and not requirement.is_met_by(1)
+        has_higher_k = any(other.k for other in self._advice.options_of(self._option.engine))
+        return self._option.quorum == 0 and forbids_loss and has_higher_k
 
     def answer(self, requirement: Threshold) -> _Check:
         if requirement.is_of_trials and requirement.quantity != RATE:

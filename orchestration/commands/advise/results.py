@@ -365,7 +365,8 @@ class _Advisor:
         load, loaded_ms, search, tested = None, {}, None, []
         if subject.sweep and latency:
             rate = conditions.writes_per_s or 0.0
-            load = load_of(latency, self._per_task) if is_users_own(subject.sweep) else None
+            is_own = is_users_own(subject.sweep)
+            load = load_of(subject.sweep, latency, self._per_task, conditions) if is_own else None
             if load and sustained and subject.search and rate > load.rate:
                 search = subject.search
                 loaded_ms = latencies_at(rate, search, k, self._request)

@@ -516,11 +516,6 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
         return " or ".join(sorted({rate_unit_of(self.workloads.get(name)) for name in searched}))
 
     @property
-    def is_open(self) -> bool:
-        """Whether another run may show that a further k meets all requirements."""
-        return not self.options or any(option.answer == UNKNOWN for option in self.options)
-
-    @property
     def has_several_engines(self) -> bool:
         return len({option.engine for option in self.options} | {*self.existing}) > 1
 

@@ -285,7 +285,7 @@ def test_lower_k_is_noticed_without_a_reading_between_two_failovers():
 def test_loss_after_a_fallback_counts_against_the_configured_k():
     stall = Outage(1, 11, ending="restart")
     advice = advice_on([Story([Outage(1, 21)]), Story([stall, Outage(0, 21, lost=208)])], "lost=0")
-    assert [option.answer for option in advice.options] == ["unknown", "missed", "unknown"]
+    assert [option.answer for option in advice.options] == ["missed", "missed", "unknown"]
 
 
 @pytest.mark.parametrize("decider", [check_requirements, decide])

@@ -189,3 +189,9 @@ def test_a_later_closed_loop_does_not_hide_a_sweep_at_the_scenarios_rate(reports
     closed_loop_of_long_tasks(reports)
     exit_code, text = advise(scenario_with_rate(reports, 30))
     assert (exit_code, "Yes, at your 30 tasks/s" in text) == (ExitCode.OK, True)
+
+
+def test_a_closed_loop_that_counted_no_tasks_confirms_no_rate_of_a_scenario(reports, advise):
+    reports.sweep(url="", row={"achieved_rate": 50.0})
+    exit_code, text = advise(scenario_with_rate(reports, 30))
+    assert (exit_code, "at your rate, counted in tasks" in text) == (ExitCode.UNKNOWN, True)

@@ -12,9 +12,9 @@ from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.runbook import Policy, runbook_of
 from tests.orchestration.commands.advise.local_runs import write_losses
-from tests.orchestration.commands.advise.sweeps import BACKLOG, scheduled
+from tests.orchestration.commands.advise.sweeps import BACKLOG, attached, scheduled
 from tests.orchestration.commands.advise.sweeps import sweep as synthetic_sweep
-from tests.orchestration.report import simulated_custom
+from tests.orchestration.report import simulated, simulated_custom
 
 ANY_1, ANY_2 = Listing(1, ("s1", "s2")), Listing(2, ("s1", "s2"))
 SEMISYNC = {
@@ -242,14 +242,16 @@ def test_thresholds_of_a_scenario_do_not_lower_k(tmp_path, answer, limits, exit_
     assert (found.code, found.k) == (exit_code, k)
 
 
-def test_threshold_that_only_a_lower_k_meets_is_reported_as_missed(tmp_path, answer):
+@pytest.mark.parametrize("share", [0, 0.5], ids=["undecided at k=1", "met at k=1"])
+def test_threshold_that_todays_k_misses_is_reported_as_missed(tmp_path, answer, share):
     synthetic_sweep(tmp_path, having(2, "ANY 2 (*)"), (0, 1, 2))
     means = [option["price"]["response_ms"]["mean"] for option in answer().advice["options"]]
-    (tmp_path / "ci.toml").write_text(f'thresholds = ["mean < {(means[1] + means[2]) / 2:.1f}ms"]')
+    limit_ms = means[1] + share * (means[2] - means[1])
+    (tmp_path / "ci.toml").write_text(f'thresholds = ["mean < {limit_ms:.1f}ms"]')
     found = answer("--scenario", "ci.toml")
     assert (found.code, found.k) == (99, None)
     assert found.memo.answer.startswith("# No k that is at least today's protects")
-    assert "k=1: it is weaker than today's k=2" in found.memo.answer
+    assert ("k=1: it is weaker than today's k=2" in found.memo.answer) is bool(share)
 
 
 @pytest.mark.parametrize("is_drilled", [True, False])
@@ -259,7 +261,8 @@ def test_drill_at_another_k_comes_with_the_steps_to_it(tmp_path, reports, answer
         reports.drill(2, followers=2, **having(2, "ANY 2 (*)"))
     found = answer("--require", "lost=0 and downtime<5s")
     assert (found.code, found.k) == (2, None)
-    assert "steps lead to k=1, which is not recommended yet" in found.memo.answer
+    assert "requires k=1, so first follow Change in staging. k=1 is weaker" in found.memo.answer
+    assert "If no standby is reachable, commits block" in found.memo["Change"]
     assert "quorumeter drill postgresql://" in found.memo.answer
     assert "= 'ANY 1 (" in found.memo["Change"]
     assert "synchronous_standby_names" in found.memo["Undo"]
@@ -274,4 +277,30 @@ def test_cost_without_the_fastest_follower_is_known_or_called_unmeasured(
     revealed = {"followers": 2, "settings": {"w": str(k + 1), "options": f"w={k + 1}"}}
     synthetic_sweep(tmp_path, revealed, quorums, engine="mongodb")
     cost = answer().memo.results["Cost"]
-    assert ("fastest secondary fails, it can be higher; that was not" in cost) is is_missing
+    assert ("higher without the fastest secondary (not measured)" in cost) is is_missing
+
+
+@pytest.mark.parametrize(
+    ("quorums", "text"), [((0, 1, 2), "it can reach +"), ((0, 1), "(not measured)")]
+)
+def test_list_by_priority_has_a_cost_without_its_first_standby(tmp_path, answer, quorums, text):
+    setting = {"k": 1, "is_by_priority": True, "followers": ["s1", "s2"]}
+    rows = [
+        row | {"ack": "fsync", "quorum_setting": setting} for row in simulated.sweep(quorums, n=2)
+    ]
+    simulated.write_run(tmp_path / "sweep" / "1", rows, **attached(having(0, ""), quorums))
+    assert text in answer().memo.results["Cost"]
+
+
+def test_warning_about_the_steps_needs_no_recommendation(tmp_path, answer):
+    revealed = {"followers": 2, "settings": {"wait": "", "appendonly": "no"}}
+    synthetic_sweep(tmp_path, revealed, (0, 1), engine="valkey", ack="memory")
+    found = answer("--require", "lost=0")
+    assert (found.code, "has no append-only file" in found.memo.answer) == (2, True)
+
+
+@pytest.mark.parametrize(("quorums", "exit_code"), [((0, 1, 2), 99), ((0,), 2)])
+def test_k0_does_not_keep_a_limit_on_loss_open(tmp_path, answer, quorums, exit_code):
+    synthetic_sweep(tmp_path, having(0, ""), quorums)
+    assert answer("--require", "mean<10ms").k == 0
+    assert answer("--require", "mean<10ms and lost=0").code == exit_code

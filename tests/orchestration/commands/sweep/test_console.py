@@ -41,7 +41,7 @@ def test_a_busy_machine_gives_marked_numbers_and_one_warning(make_run):
     assert all(re.fullmatch(r"[\d.]+\*", text) for row in report.table.rows for text in row[1:5])
     assert report.table.rows[3][1] in report.sentence
     (warning,) = report.warnings
-    assert warning.cause.startswith("An upper bound")
+    assert warning.cause.startswith("This includes CPU contention")
     assert "30% to 50%" in str(report.details)
     assert (summary.result, summary.advice, exit_code(summary)) == ("passed", "", 0)
     assert exit_code(summary, is_strict=True) == 2
