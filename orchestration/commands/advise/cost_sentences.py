@@ -35,7 +35,7 @@ UNKNOWN_COST: Final = (
 
 def cost(option: Option, advice: Advice) -> Iterator[str]:
     if _is_kept(option, advice):
-        yield "Unchanged."
+        yield "Unchanged." if option in advice.recommended_options else f"Today's k={option.k}:"
     same_cost = option_with_same_cost(option, advice)
     added = main_cost(same_cost, advice).added if same_cost else None
     if same_cost and added and is_cost_known(option, advice):

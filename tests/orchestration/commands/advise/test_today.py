@@ -263,6 +263,7 @@ def test_drill_at_another_k_comes_with_the_steps_to_it(tmp_path, reports, answer
     assert (found.code, found.k) == (2, None)
     assert "requires k=1, so first follow Change in staging. k=1 is weaker" in found.memo.answer
     assert "If no standby is reachable, commits block" in found.memo["Change"]
+    assert found.memo.results.get("Cost", "").startswith("Today's k=2:") is is_drilled
     assert "quorumeter drill postgresql://" in found.memo.answer
     assert "= 'ANY 1 (" in found.memo["Change"]
     assert "synchronous_standby_names" in found.memo["Undo"]
