@@ -89,7 +89,7 @@ def runbook(policy: Policy) -> Runbook:
         after_failover=" ".join(_after_failover(policy, dialect, planned)),
         too_few=(
             f"{if_too_few(policy)}, commits {_blocking(dialect, planned)}. Blocked commits can "
-            "fill the application's pool and stop its reads."
+            "fill a connection pool and stop its reads."
         ),
         loss_causes=(
             f"Either `{dialect.timeout}` expired before the failover, or the promoted replica had "

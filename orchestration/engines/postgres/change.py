@@ -20,7 +20,7 @@ from orchestration.engines.postgres.syntax import (
 )
 from orchestration.text import count, series
 
-BLOCKED_POOL = "Blocked commits can fill the application's pool and stop its reads."
+BLOCKED_POOL = "Blocked commits can fill a connection pool and stop its reads."
 APPLY_SETTING = f"synchronous_commit = {SYNCHRONOUS_COMMIT['apply']}"
 CANCELED_WAIT = (
     "`statement_timeout` does not end a commit's wait for standbys. A commit whose wait is "
