@@ -46,7 +46,8 @@ def test_fixture_for_a_lagging_replica(user, require_server, tmp_path):
     save_example(tmp_path, "postgres")
     # This pytest cannot import Quorumeter, so the fixture has only the command.
     line = 'cd "$PROJECT"; uvx --with "psycopg[binary]" pytest'
-    output = user.run(line, exit_codes=(1,), PROJECT=str(tmp_path), COLUMNS="200")
+    variables = {"PROJECT": str(tmp_path), "COLUMNS": "200", "PYTEST_ADDOPTS": ""}
+    output = user.run(line, exit_codes=(1,), **variables)
     assert_only_the_stale_read_failed(output, passed=1)
 
 
