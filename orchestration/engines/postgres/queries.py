@@ -132,8 +132,7 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
 
     def are_standbys_ready(self) -> bool:
         """Whether all local standbys stream. If so, also make sure that they have the table."""
-        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
-        if self._ask(self.leader_url, streaming)[0][0] < self.spec.followers:
+        if len(self._ask(self.leader_url, STREAMING)) < self.spec.followers:
             return False
         self.ensure_table()
         return True

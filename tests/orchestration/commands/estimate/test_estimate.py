@@ -575,13 +575,26 @@ def test_standby_that_reconnects_invalidates_the_estimate(cluster, estimate, mon
     def watch_and_cut(*order):
         yield from watch(*order)
         cluster.isolate("follower2", is_on=True)
+        wait_until(lambda: not cluster.is_whole(), "follower2 is still connected")
         cluster.isolate("follower2", is_on=False)
-        wait_until(cluster.is_whole, "follower2 is back")
+        wait_until(cluster.is_whole, "follower2 is not back")
 
     monkeypatch.setattr(WatchedPostgres, "watch", watch_and_cut)
     code, _, stderr = estimate()
     assert code == 2
     assert "follower2 connected or disconnected during the observation." in stderr
+
+
+def test_whole_cluster_has_heard_from_a_standby_that_reconnects(cluster):
+    """The primary calls it streaming one round trip earlier, but cannot count it yet."""
+    cluster.isolate("follower2", is_on=True)
+    try:
+        wait_until(lambda: not cluster.is_whole(), "follower2 is still connected")
+    finally:
+        cluster.isolate("follower2", is_on=False)
+    wait_until(cluster.is_whole, "follower2 is not back")
+    replied = "SELECT count(replay_lsn) FROM pg_stat_replication"
+    assert cluster._ask(cluster.leader_url, replied) == [(FOLLOWERS,)]
 
 
 @pytest.mark.usefixtures("writer")
@@ -591,10 +604,10 @@ def test_frozen_standby_is_named(cluster, estimate, monkeypatch):
     frozen = next(node for node in cluster.nodes if node.node_id == "follower3")
     faults.begin("pause", cluster, frozen)
     try:
-        code, estimated_waits, _ = estimate()
+        code, estimated_waits, stderr = estimate()
     finally:
         faults.end("pause", cluster, frozen)
-    assert code == 0
+    assert code == 0, stderr
     assert [quorum["hangs"] for quorum in estimated_waits["quorums"]] == [False, False, True]
     assert (
         "With k=3 or more, commits would block waiting for follower3."
