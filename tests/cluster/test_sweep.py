@@ -4,14 +4,15 @@ import contextlib
 import json
 import re
 import signal
-import subprocess
 import sys
+import threading
 
 import psutil
 import pytest
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
+from orchestration.system import processes
 from tests.cluster.nodes import CORRUPTION, wait_until
 from tests.cluster.tool import Tool, assert_told, calmly, rows_of, run_folder, wait_rows
 
@@ -352,40 +353,45 @@ def test_original_workload_honours_its_variables(tool, tmp_path, make_cluster):
 
 
 @contextlib.contextmanager
-def crowded(process):
-    """A process shares one core with many that never rest."""
-    cores = psutil.Process().cpu_affinity()[:1]
-    process.cpu_affinity(cores)
-    spin = [sys.executable, "-c", "while True: pass"]
-    # Linux shares a core among sessions first, and then among a session's processes.
-    hogs = [subprocess.Popen(spin, start_new_session=True) for _ in range(8)]
+def throttled(tool):
+    """The load generator runs for only 50 of every 300 ms, as under a container's CPU limit.
+
+    Busy processes on its core would not do: on a fast machine, its share of the core is enough.
+    """
+    is_over = threading.Event()
+
+    def throttle():
+        while not is_over.wait(0.05):
+            generators = tool.load()
+            processes.freeze(generators)
+            is_over.wait(0.25)
+            for generator in generators:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    generator.resume()
+
+    thread = threading.Thread(target=throttle)
+    thread.start()
     try:
-        for hog in hogs:
-            psutil.Process(hog.pid).cpu_affinity(cores)
         yield
     finally:
-        for hog in hogs:
-            hog.kill()
-            hog.wait()
+        is_over.set()
+        thread.join()
 
 
 @pytest.mark.alone
-@pytest.mark.skipif(sys.platform == "darwin", reason="macOS gives no process a core of its own")
+@pytest.mark.skipif(sys.platform != "linux", reason="only there do forks have a name of their own")
 def test_a_generator_that_gets_no_core_is_stamped(tool, tmp_path):
     """Requests that the load generator sent late say nothing about the store.
 
     The trial is repeated, and since that does not help, the problem is reported.
     """
     out = tmp_path / "out"
-    with tool.started("sweep", "--k", "1", "--trials", "1", "--followers", "1", "--delay", "0:0",
-                      "--warmup", "100ms", "--duration", "500ms", "--rate", "2000", "--strict",
-                      "--out", out) as process:  # fmt: skip
-        wait_until(lambda: list(out.glob("*/*/trials/burnin*/timeline-0.csv")), "the load runs")
-        # Those that are forked from now on share its core.
-        with crowded(tool.locust_fork_server()):
-            (row,) = wait_rows(out, 1)
-            assert row["attempt"] == 2
-        output, _ = process.communicate(timeout=60)
+    sweep = ("sweep", "--k", "1", "--trials", "1", "--followers", "1", "--delay", "0:0",
+             "--warmup", "100ms", "--duration", "1500ms", "--rate", "100", "--strict")  # fmt: skip
+    with tool.started(*sweep, "--out", out) as process, throttled(tool):
+        output, _ = process.communicate(timeout=120)
+    (row,) = rows_of(out)
+    assert row["attempt"] == 2
     assert process.returncode == 2, output
     (cell,) = json.loads((run_folder(out) / "summary.json").read_text("utf-8"))["cells"]
     assert cell["stamp"] == "generator-bound"

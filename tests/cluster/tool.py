@@ -95,10 +95,6 @@ class Tool:
                     forks.append(process)
         return forks
 
-    def locust_fork_server(self) -> psutil.Process:
-        """The process that forks Locust; it is older than its forks, which have its arguments."""
-        return min(self.processes("locust.main"), key=psutil.Process.create_time)
-
     def node(self, node_id: str) -> psutil.Process:
         """The process of one node, once it runs."""
 
