@@ -20,7 +20,7 @@ def measurements():
                 yield pytest.param(arguments, id=f"{name_of(page)}: {line}")
 
 
-@pytest.mark.parametrize("arguments", measurements())
+@pytest.mark.parametrize("arguments", list(measurements()))
 def test_no_command_complains_about_its_own_options(arguments, capsys):
     dry_run = [] if arguments[0] == "predict" else ["--dry-run"]
     assert run([*arguments, *dry_run]) == 0
