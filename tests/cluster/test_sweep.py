@@ -259,8 +259,12 @@ def test_follower_killed_and_restarted_in_mid_sweep_does_not_end_it(tool, tmp_pa
 
 @pytest.mark.alone
 def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
-    """A stall of the store shows in the response-time p99, and the status stays ok."""
-    arguments = ("sweep", "--k", "1", "--followers", "2", "--delay", "0:20", "--trials", "1",
+    """A stall of the store shows in the response-time p99, and the status stays ok.
+
+    The uncorrected p99 needs 1,000 requests for which a waiting client was free. The number of
+    those clients follows from the first 30 responses, so a random delay would leave that to chance.
+    """
+    arguments = ("sweep", "--k", "1", "--followers", "2", "--delay", "20", "--trials", "1",
                  "--warmup", "500ms", "--duration", "5s", "--rate", "600", "--out")  # fmt: skip
 
     def measure(out):
