@@ -63,8 +63,9 @@ def test_rehearsal_with_the_applications_writes_keeps_its_results(reported):
 
 
 @pytest.mark.usefixtures("no_charts")
-def test_drill_with_server_identities_keeps_its_results(reported):
-    old, new = reported("e9b54c1c/drill.zip")
+@pytest.mark.parametrize("version", ["e9b54c1c", "9aa7a834"])
+def test_drill_with_server_identities_keeps_its_results(version, reported):
+    old, new = reported(f"{version}/drill.zip")
     assert_contains(new, old)
 
 

@@ -25,6 +25,7 @@ from orchestration.errors import ClusterError
 from orchestration.load.contract.results import read_trial
 from orchestration.runner import benchmark
 from tests.compat import fake_pymongo, released_engine
+from tests.compat.test_defaults import VERSIONS
 from tests.orchestration.clusters import described
 from tests.orchestration.commands.sweep.external_engines import swept, write_by
 from tests.orchestration.load import conftest
@@ -124,10 +125,7 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
         assert plan["scenario"]["acks"] == ["fsync"]
 
 
-@pytest.mark.parametrize(
-    "version",
-    ["b25db94", "7f12491", "af77791e", "31069aee", "d3518381", "28a35b7f", "f8e61800", "e9b54c1c"],
-)
+@pytest.mark.parametrize("version", VERSIONS)
 def test_every_option_is_there_with_its_values(version):
     """By what `--help` of each command said."""
     for line in (HERE / version / "options.txt").read_text("utf-8").splitlines():

@@ -192,8 +192,11 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     ("name", "file", "results"),
     [("shop", "summary.json", "cells"), ("shop-saturate", "saturation.json", "results")],
 )
-def test_a_report_keeps_the_results_of_an_application(name, file, results, tmp_path, capsys):
-    shutil.unpack_archive(HERE / "e9b54c1c" / f"{name}.zip", tmp_path / name)
+@pytest.mark.parametrize("version", ["e9b54c1c", "9aa7a834"])
+def test_a_report_keeps_the_results_of_an_application(
+    version, name, file, results, tmp_path, capsys
+):
+    shutil.unpack_archive(HERE / version / f"{name}.zip", tmp_path / name)
     old = json.loads((tmp_path / name / file).read_bytes())
     new = printed(capsys, "report", tmp_path / name)
     assert new.keys() >= old.keys()
