@@ -1,4 +1,4 @@
-"""The shop's guides and the workflow, after `pipx install` and outside the checkout."""
+"""The shop's guide and the workflow, after `pipx install` and outside the checkout."""
 
 import re
 import shutil
@@ -29,8 +29,8 @@ def user(tmp_path, require_server):
     return User(tmp_path)
 
 
-def block(heading, language="", page=GUIDE):
-    return re.sub(r"(?m)^\$ ", "", code_after(page, heading, language)).replace("28000", PORT)
+def block(heading, language=""):
+    return re.sub(r"(?m)^\$ ", "", code_after(GUIDE, heading, language)).replace("28000", PORT)
 
 
 def test_the_shop_fails_two_faults_until_it_is_fixed(user):
@@ -44,9 +44,7 @@ def test_the_shop_fails_two_faults_until_it_is_fixed(user):
     assert failed == ["read-only", "dead-host"], output
     assert block("Rehearse it", "text").splitlines()[0] in output
     assert "ReadOnly" in (user.folder / "reports/latest/faults/read-only/app.log").read_text()
-    at_k0 = ". .venv/bin/activate\n" + block(
-        "See what k buys", page=GUIDE.with_name("rehearsal.md")
-    )
+    at_k0 = ". .venv/bin/activate\n" + block("See what k buys")
     user.run(at_k0, exit_codes=(1,))
     assert user.summary["faults"][0]["app_lost"] > 0
     user.run(at_k0.replace("--k 0", "--k 1"))

@@ -1,10 +1,11 @@
-"""The rehearsals that the example shop fails in the guides, with shorter waits.
+"""The rehearsals that the example shop fails in its guide, with shorter waits.
 
-`nox -s pools` follows the same pages word for word, with their installations.
+`nox -s pools` follows the same page word for word, with its installations.
 """
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -13,15 +14,11 @@ import pytest
 
 from orchestration.system.network import free_ports
 from tests.cluster.shop_script import GUIDE, copy_shop
-from tests.cluster.tool import ROOT, run_folder
-from tests.docs.pages import code_after, invocations_of
+from tests.cluster.tool import run_folder
+from tests.docs.pages import code_after
 
 TWO_FAULTS = code_after(GUIDE, "Fix it").split()[2:]
-(ASYNCHRONOUS,) = (
-    invocation.arguments
-    for invocation in invocations_of(ROOT / "docs/guides/rehearsal.md", "quorumeter")
-    if "--app" in invocation.arguments
-)
+ASYNCHRONOUS = shlex.split(code_after(GUIDE, "See what k buys").replace("\\\n", " "))[2:]
 
 
 @pytest.fixture
