@@ -516,8 +516,10 @@ CHECKS_PER_TIMEOUT: Final = 4
 class Silence:
     """Counts the checks since the last message of a peer.
 
-    It does not read a clock. If this process was suspended for a while, the peer was not silent:
-    its messages are waiting to be read. A pause of any length therefore counts as one check.
+    A channel is checked four times per timeout, and closed at the fifth consecutive check without a
+    message. This class does not read a clock. If this process was frozen for a while, the peer was
+    not silent: its messages are waiting to be read. A freeze of any length therefore counts as one
+    check.
 
     Attributes:
         interval_s: Time between two checks.
