@@ -26,7 +26,7 @@ from orchestration.text import count, exact
 
 COMMAND_TIMEOUT_S = 120.0
 EFFECT_TIMEOUT_S = 60.0
-# Patroni looks at its cluster every 10 s by default.
+# Two cycles of Patroni, which looks at its cluster every 10 s by default.
 MANAGER_CYCLE_S = 21.0
 # A manager can pass through other lists of followers on its way to the final one.
 STABLE_S: Final = 0.5
@@ -187,7 +187,10 @@ class ServerQuorumCommand(QuorumCommand):
     def _is_overridden(self) -> bool:
         """Whether someone else has changed k.
 
-        While a follower is down, a manager lowers k but keeps the run's in its configuration.
+        While a follower is down, a manager lowers k but keeps the run's in its configuration. A
+        lower k is therefore attributed to the manager if, within `MANAGER_CYCLE_S`, k changes again
+        or too few followers are connected for the run's k. The cleanup then restores the original
+        k. It keeps any other change.
         """
         requested, shown = self._requested, self._shown()
         if requested in {_UNKNOWN, shown} or shown is None or shown == self.original:
