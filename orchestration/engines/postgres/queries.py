@@ -275,6 +275,8 @@ def applied_position(replayed: int | None, received: int | None) -> int | None:
 
     Between commits, the primary sends only whole pages, so the last record is usually incomplete.
     A read that prunes rows can cause that, and an idle primary sends the rest up to 15 s later.
+    A standby therefore counts as having applied all that it has received if that ends at a page
+    boundary, and at most two pages (16 kB) of it remain to be replayed.
     """
     if replayed is None or received is None:
         return replayed
