@@ -2,6 +2,11 @@
 
 A write would prove that, but it would damage a follower that accepts writes. So only a host that
 was seen to be promoted gets one. Any other shows that it follows by receiving the leader's writes.
+
+A host counts as promoted if it accepts writes after it was read-only, if it reports the leader's
+role after its logins failed, or if another node has taken its place. Any other writable host is a
+*suspect* while it has received none of the leader's writes for `SHARING_NS`. Its role is then
+unknown, so a host that is still a suspect at the end makes the drill inconclusive.
 """
 
 from collections.abc import Callable

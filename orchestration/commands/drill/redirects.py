@@ -2,6 +2,11 @@
 
 A redirect has no error status, whether it leads to a new order or to a login page. Its words are
 not interpreted, so one that is unlike the earlier ones is neither a success nor a failure.
+
+A destination is like those of the baseline if it differs only in an ID, or in a *title*: a segment
+of the path that also varied in the baseline. A new title that keeps recurring, such as that in
+``/users/sign_in``, is a page of its own, and so is unlike them. A write without a redirect is
+unlike them too, if it was always redirected in the baseline.
 """
 
 import re

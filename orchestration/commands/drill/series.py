@@ -9,7 +9,22 @@ In this example, ``.`` is a success, and ``x`` is *trouble*: a request that fail
 
 The last ``x`` is a *relapse*. It shows that requests can succeed while others still fail, as in a
 pool with one bad connection, so a longer streak is needed. A response that may or may not have
-worked counts as trouble for the episode and the streak, but ends a run.
+worked counts as trouble for the episode and the streak, but ends a run. Trouble after a full
+recovery starts a new episode.
+
+A recovery is confirmed if there was no trouble for ``--settle``, and the streak since the outage is
+long enough. The first matching rule gives its length:
+
+1. A request that users send only at startup may never be sent again. It needs one success if it
+   was in trouble, and otherwise none.
+2. After a relapse, the streak needs `FULL_STREAK` successes, or `STREAK_FACTOR` times the mean
+   number of successes before a relapse if that is more.
+3. If errors were ignored because the baseline has them too, it needs `FULL_STREAK` successes.
+4. Otherwise, it needs `MIN_STREAK` successes.
+
+Besides the bounds, a result has the *observed* downtime. For a frequent request, that is the time
+between the successes before and after a run. For a rare request, it is the run itself, because most
+of the time between two successes would only be the wait for the next request.
 """
 
 from collections import deque
