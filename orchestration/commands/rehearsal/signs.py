@@ -19,8 +19,9 @@ _WORD_WITH_DIGIT: Final = re.compile(r"\S*\d\S*")
 class Processes:
     """Finds the processes that are gone without a replacement.
 
-    A replacement has the same command line, apart from words such as ports and ids. It need not
-    stay, because a pool of workers can shrink again, as long as one such process runs.
+    A process counts only if it ran throughout the baseline. A replacement has the same command
+    line, apart from words with digits, such as ports and IDs. The replacement need not stay as long
+    as one such process runs, because a pool of background workers can shrink again.
     """
 
     def __init__(self, at_start: Mapping[int, str], before_fault: Mapping[int, str]) -> None:

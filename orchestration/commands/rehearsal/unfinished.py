@@ -1,6 +1,16 @@
 """Finds work that an application has accepted and stored, but not done; pure.
 
-No word is interpreted. The rows of the oldest writes show what finished work looks like.
+No word is interpreted. The rows of the oldest writes show what finished work looks like. They are
+the oldest quarter of the writes before the fault, and at least `MIN_WRITES` of them.
+
+A write's state consists of its *traits*: each table that has a row with its value, and each NULL,
+flag or word in a column of those rows or in their JSON. There are two findings, and both require
+`MIN_WRITES` writes after the fault:
+
+- A *backlog* is a trait that none of the oldest writes has, but that is common after the fault. If
+  it had always been so common, the oldest would lack it with a probability below `MAX_CHANCE`.
+- A write from around the fault is *stuck* if it has a new word, such as ``running``, in a column in
+  which the oldest writes and those after the fault agree on a word, such as ``done``.
 """
 
 from collections import Counter
@@ -48,7 +58,11 @@ def find_stuck(writes: Sequence[Response], traits: Traits, fault: Round) -> Trai
 
 
 def _is_word(trait: Trait) -> bool:
-    """A job that was repeated successfully differs too, in its attempts and its last error."""
+    """Whether a trait is a word, and not a number or NULL.
+
+    Only a word can show that a job is stuck. A job that succeeded on a second attempt also differs
+    from the others, but in its number of attempts and in whether its last error is NULL.
+    """
     return trait.content != "null" and trait.content.strip("'")[:1].isalpha()
 
 

@@ -202,7 +202,11 @@ class Watch:
         return rows.result() if self.monitor.wait(rows.done, end_s - time.monotonic()) else {}
 
     def _wait_for_recovery(self, signs: Signs) -> int:
-        """Return `Connections.lingering`."""
+        """Wait until the application has recovered or exited, and return `Connections.lingering`.
+
+        If no connection remains on an old server after `LINGER_S`, the wait ends as soon as the
+        recovery is confirmed, without the full streak of successes that a drill waits for.
+        """
         monitor = self.monitor
         if not monitor.wait(monitor.has_recovered, DATABASE_TIMEOUT_S):
             raise ClusterError(

@@ -14,6 +14,11 @@ the new leader, tells that from a number of rows that always varied. If it has o
 
     1  1  1  1  1  2  2  2 | fault | 1  1  1  1       3 stored twice
     2  2  2  1  1  1  1  1 | fault | 1  1  1  1       cannot be counted: may be a second stage
+
+Consecutive writes are therefore stored twice if they have more rows than any write had in the
+earlier dump, and at least `MIN_CONTROLS` older writes have kept that number. Any other variation
+among the controls may be a later stage of the work, so the check for duplicates stays incomplete.
+The search of the earlier dump is abandoned when the fault ends.
 """
 
 import time
