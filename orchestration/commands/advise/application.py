@@ -43,7 +43,11 @@ _WORDS: Final[Mapping[Answer, str]] = {MET: "Yes", MISSED: "No", UNKNOWN: "Not k
 
 
 def quorum_in_question(advice: Advice) -> int:
-    """Return the k of the answers. It is never 0, because the user asks what a quorum changes."""
+    """Return the k of the answers. It is never 0, because the user asks what a quorum changes.
+
+    It is the recommended k, or else a drilled one. Otherwise it is the smallest k above 0,
+    preferably one that may still meet the requirements.
+    """
     hopeful_first = sorted(advice.options, key=lambda option: option.answer == MISSED)
     return next((option.k for option in (*advice.described_options, *hopeful_first) if option.k), 1)
 

@@ -128,7 +128,10 @@ def drill_warnings(subject: Subject) -> Iterator[str]:
 
 
 def _resizing(cost: Origin, drill: Origin) -> Iterator[str]:
-    """This is only a warning, because a follower may merely have been down."""
+    """Warn if the last drill is newer than the cost, and saw another number of followers.
+
+    The drill is still used, because a follower may merely have been down.
+    """
     before = cost.readings[0].followers
     after = max(reading.followers or 0 for reading in drill.readings)
     if before and after and before != after and drill.timestamp > cost.timestamp:

@@ -33,7 +33,12 @@ def is_open(advice: Advice) -> bool:
 
 
 def production_warnings(subject: Subject, k: int) -> Iterator[str]:
-    """A sweep in staging outranks an estimate of production, but must not hide what that saw."""
+    """A sweep in staging outranks an estimate of production, but must not hide what that saw.
+
+    If the newest estimate is of another address than the sweep, warn of a setting that the memo
+    could weaken, and of too few connections. The latter warning also applies to an estimate of the
+    same address, if it is newer than the sweep.
+    """
     if not (subject.sweep and (estimate := subject.unused_estimate)):
         return
     name, seen = literal(estimate.run), estimate.revealed

@@ -1,4 +1,19 @@
-"""Whether runs can be joined: compares their conditions, and names the field that differs."""
+"""Whether runs can be joined: compares their conditions, and names the field that differs.
+
+A difference between two runs of one engine has these results, here and in ``selection.py``:
+
+- The cluster: a drill is skipped. If the user has named it, it is used with a warning.
+- The number of followers: the run is skipped, or refused if the user has named it. However, a drill
+  is used if it is named, or if it is of the same existing cluster.
+- The acknowledgment level: two named chaos runs are refused. Other runs are not used, and the
+  output says so. An unknown level differs from no other.
+- Link delays, zones, the delay model or a value of ``--set``: the runs are combined with a warning.
+- The machine, or the keys and values of a built-in workload: a sweep and a search are combined with
+  a warning.
+
+The sweeps of two engines get a warning if they differ in followers, links, workload, load or
+machine.
+"""
 
 from __future__ import annotations
 

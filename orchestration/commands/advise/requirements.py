@@ -1,6 +1,10 @@
 """Parses the user's requirements, and decides whether a write quorum meets them; pure.
 
 An answer follows from observations and facts alone. ``reasons.py`` words it.
+
+A requirement is met only if the whole interval of its result meets it. A limit that the sweep's
+result does not pass is never met at that k. The exception is ``rate``, which follows a search if
+there is one, unless the sweep was overloaded at that rate or a lower one.
 """
 
 import math
@@ -292,7 +296,10 @@ class _Checker:
         return check
 
     def _compare_with_quorums(self, requirement: Threshold) -> _Check | None:
-        """No run can clear the application's writes at k=0, so it must not keep the result open."""
+        """A limit on the application's writes that is missed above k=0 is missed at k=0 too.
+
+        No run can clear those writes at k=0, so that k must not keep the result open.
+        """
         if self._option.quorum != 0 or requirement.quantity not in WRITE_QUANTITIES:
             return None
         for other in self._advice.options_of(self._option.engine):

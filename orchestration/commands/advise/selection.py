@@ -3,11 +3,19 @@
 A cluster is *local* if Quorumeter started it for the run, and *existing* if the run was given its
 address. Sweeps and estimates give the *cost* of k. An incomplete sweep is never chosen.
 
-1. `_choose_subjects`: **the subject** is at most one cluster per engine. Named folders decide it,
-   or else the sweeps of the scenario. Otherwise it is the cluster whose cost was measured last.
-   An existing cluster goes before the local ones of every engine, except that a built-in store on
-   loopback does not go before a newer local sweep. If an engine has only local sweeps, they stand
-   in for its last drilled cluster of that size, which then counts as existing.
+1. `_choose_subjects`: **the subject** is at most one cluster per engine. The first rule that
+   applies decides:
+
+   a. If the user has named folders, it is the cluster of those runs.
+   b. If the scenario has sweeps, only they give the cost.
+   c. An existing cluster goes before the local ones of every engine. The exception is the built-in
+      store on a loopback address, such as one from `quorumeter up`, if a local sweep is newer than
+      all runs on it: that cluster was only for practice.
+   d. Otherwise it is the cluster whose cost was measured last. If an engine has only local sweeps,
+      they stand in for its last drilled cluster of that size, which then counts as existing. If a
+      drill of any other cluster is newer than all these sweeps, the subject is that cluster, and
+      it has no cost.
+
 2. `_choose_runs`: **its runs** are one sweep or estimate, the drills with an outage, one search,
    one chaos outcome per k, and the rehearsals with the locustfile of the sweep or of a drill. A
    local search or chaos run can stand in for an existing cluster of the same size.
@@ -367,7 +375,14 @@ def _choose_runs(runs: _Runs, subject: Subject, conditions: Conditions | None) -
 
 
 def _choose_cost(runs: _Runs, subject: Subject, conditions: Conditions | None) -> None:
-    """Use the sweep or estimate of the highest `_Quality`, and the newest of equal ones."""
+    """Use one sweep or estimate of the cluster, chosen by these criteria in order.
+
+    1. It is the newest sweep of the user's workload that shows whether k sustains their rate.
+    2. It gives an answer: an overload, or a clear cost at every k. The cost may have a mark, but
+       the sweep must not be noisy or miss a follower.
+    3. The user's workload ranks above an estimate, and an estimate above a synthetic workload.
+    4. It is the newest.
+    """
     costs, latest = runs.costs(subject.engine), subject.latest_cost
     if latest is None:
         runs.skipped |= dict.fromkeys(costs, _LOCAL)
@@ -513,7 +528,8 @@ def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
 def _choose_chaos(runs: _Runs, subject: Subject) -> None:
     """Use the newest outcome at each k, unless an older one `_outweighs` it.
 
-    The runs must have the cluster's size and acknowledgment level, and the usual faults.
+    The runs must have the cluster's size and acknowledgment level. A run with unusual faults is
+    used only if the user has named it, or if the subject is local and has no other chaos run.
     """
     candidates = runs.remaining(subject.engine, ChaosSummary)
     for path, run in candidates.items():
@@ -647,7 +663,10 @@ def _is_same_file(first: CustomWorkload, second: CustomWorkload) -> bool:
 
 
 def _report_skipped_losses(runs: _Runs, subject: Subject) -> None:
-    """Warn of lost writes in a skipped run, unless that is known to be of another cluster."""
+    """Warn of lost writes in a skipped run, unless that is known to be of another cluster.
+
+    That includes the writes that a chaos run lost at a k for which another run is used.
+    """
     shown = {outcome.k for run in subject.chaos for outcome in run.outcomes if outcome.lost}
     lost = {path: drill.summary.lost for path, drill in runs.of(subject.engine, Drill).items()}
     skipped, where = dict(runs.skipped), {}
