@@ -34,7 +34,12 @@ def _client(demand: Demand) -> str:
 
 
 def slower_commits(wait_ms: dict[str, float | None], effects: Consequences) -> Iterator[str]:
-    """Yield when commits would wait much longer than the median."""
+    """Yield when commits would wait much longer than the median.
+
+    The longest wait is named if it exceeds both `STALL_RATIO` and `STALL_MS`. The median without
+    the fastest standby is named if it `is_much_slower` (at least twice as long, and 2 ms longer),
+    or if only that case leaves a client with too few connections.
+    """
     median, mean, longest = (wait_ms[name] or 0.0 for name in ("p50", "mean", "max"))
     if longest > max(STALL_RATIO * median, median + STALL_MS):
         yield f"With stalls of up to {seconds(longest / MS_PER_S)}, the mean was {ms(mean)}."
