@@ -167,7 +167,7 @@ class _Participant:
     def _start(self) -> None:
         self._client.pool.set_limit(self._run.share.count)
         if not user_folders.is_handed_over():
-            # In plain Locust, an open loop skips classes without tasks, as in released versions.
+            # In Locust itself, an open loop skips classes without tasks, as in released versions.
             self._users = [user for user in self._users if user.tasks] or self._users
         for user in self._users:
             user._client = self._client  # noqa: SLF001 - hidden from locustfiles

@@ -35,7 +35,7 @@ class KvUser(User):
     In an open loop the first user of each process sends all its requests; in a closed loop every
     user sends its next request when the last one was answered.
 
-    Without `--host`, plain Locust uses the class's `host`. If there is none, and no `--engine`
+    Without `--host`, Locust itself uses the class's `host`. If there is none, and no `--engine`
     either, it uses the leader of Docker Compose.
     """
 

@@ -29,7 +29,7 @@ START_TIMEOUT_S: Final = 120.0
 RESPONSE_TIMEOUT_S: Final = 5.0
 DRAIN_TIMEOUT_S: Final = 2.0
 POLL_S: Final = 0.1
-# After this time, the user learns what the run is waiting for.
+# After this time, the user learns what the run is waiting for, and the application's ports.
 SLOW_START_S: Final = 15.0
 SHOWN_LINE_CHARACTERS: Final = 300
 # Shorter values of variables such as USE_AUTH would mask ordinary text.

@@ -175,7 +175,7 @@ def _background_at(hosts: Sequence[str], request: ClusterRequest) -> ClusterRequ
 
 
 def require_new_cluster(custom: CustomWorkload, engine: Engine, hosts: Sequence[str] = ()) -> None:
-    """Refuse plain Locust users whose requests would not reach a cluster that Quorumeter starts."""
+    """Refuse an ordinary locustfile whose requests would not reach the local cluster."""
     if custom.finds_new_cluster():
         return
     host = mask_urls(next(iter(hosts), custom.host))
@@ -208,7 +208,7 @@ def read_locustfile(
 
     Args:
         may_load_leader: whether users without a host get the leader, if the engine permits it.
-        is_scheduled: whether plain Locust users will run at a fixed rate.
+        is_scheduled: whether an ordinary locustfile will run at a fixed rate.
     """
     locustfile = _inspect(path, options, cluster)
     return _workload_of(
@@ -283,7 +283,7 @@ def _workload_of(
 def _announce(
     path: Path, classes: Sequence[UserClass], leader_url: str, *, is_scheduled: bool
 ) -> None:
-    """Say how plain Locust users will run, and which hosts the file declares.
+    """Say how an ordinary locustfile will run, and which hosts it declares.
 
     It lists no classes, because the file's listeners can still choose among them.
     """

@@ -1,10 +1,22 @@
-"""Lets each trial of a plain locustfile begin with a healthy application, and with settled users.
+"""Lets each trial of an ordinary locustfile begin with a healthy application and settled users.
 
 Both take loads that are not measured: the checks of `RecoveryWatch`, and one survey of how the
 users' requests change with their age. An overloaded k also gets a light load, which shows its cost.
 
-Without ``--app``, the user's pace is a ceiling. A survey or a head start that would not finish at
-that pace is skipped, and the run records that its users were new.
+A user's age is the number of tasks that it has run. `findings/settling.py` compares the mixes.
+
+1. The survey runs once, if the users enter a `TaskSet` or change their attributes, or if a task
+   sends no requests or varying ones. At the smallest k, up to 20 users run up to 256 tasks each.
+2. The mix has settled at the age from which each request is within 2.5 percentage points of its
+   final share. The head start is 1.5 times that age, because a few users can settle early by
+   chance. Each user runs up to a quarter more at random, so that the users do not act in waves.
+3. Both run four tasks at a time, and at least one per process, so that they build no queue.
+4. Without ``--app``, the user's pace is a ceiling. The survey is skipped if 80 tasks per user would
+   take over 60 s at that pace, and so is a head start that would take over 60 s. The run then
+   records that its users were new.
+5. The report warns if a request differs from the end of the survey by over 4 percentage points and
+   beyond chance, either in the trials or halfway through the survey. It also warns if the survey
+   ended before the age of 64.
 """
 
 import math

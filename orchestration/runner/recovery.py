@@ -1,7 +1,16 @@
 """Checks an application with a light load, after a trial in which it fell behind or failed.
 
-Only an overload is waited out. After other failures, the run stops if nothing
-succeeds any more, and otherwise goes on with the errors as a result.
+A check has up to four new users at the smallest k. They run at a low rate, or with their own pauses
+in a closed loop. `trials/health.py` decides what a check shows.
+
+Only an overload is waited out. The application has recovered once a check has no unanswered request
+and no server error, and agrees with the successful check before it. Two checks agree if the fastest
+requests of each name differ by at most a factor of two plus 50 ms. An error does not count if its
+request has never succeeded, or if the first trial had it too and the request also succeeds in the
+check: such errors belong to the workload, and waiting would not end them.
+
+After a server error that the first trial did not have, the run stops if nothing succeeds in two
+checks. Otherwise it continues, and the errors are a result.
 """
 
 import math

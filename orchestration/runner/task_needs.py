@@ -1,7 +1,9 @@
 """Chooses the number of users and the warm-up for scheduled tasks, from earlier trials. Pure.
 
 Every user logs in for every trial, so a trial starts with few of them. It gets more once tasks are
-known to be long.
+known to be long: six times the mean number of users that its tasks would keep busy without a queue.
+`trials/audit.py` finds that a trial had too few users if over 1% of its tasks waited for one, and
+that mean is at least a quarter of the users. With a smaller mean, the wait is the application's.
 """
 
 import math

@@ -228,7 +228,7 @@ class LoadPlan(LoadSettings):
 
     @property
     def schedules_tasks(self) -> bool:
-        """Whether plain Locust users would follow the rate. The live page sets their number."""
+        """Whether an ordinary locustfile would follow the rate. The live page sets its users."""
         return self.is_open_loop and self.has_end
 
     @property

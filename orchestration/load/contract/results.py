@@ -120,8 +120,8 @@ class TrialResult:
     silences: dict[str, Silence] = field(default_factory=dict)
     # The parts of `open_at_start` and `open_at_end` of each operation, as far as they have ended.
     backlogs: dict[str, tuple[int, int]] = field(default_factory=dict)
-    tasks: Tasks | None = None  # only for plain Locust users at a fixed rate
-    behavior: Behavior | None = None  # only for plain Locust users
+    tasks: Tasks | None = None  # only for an ordinary locustfile at a fixed rate
+    behavior: Behavior | None = None  # only for an ordinary locustfile
 
     @property
     def completed(self) -> int:

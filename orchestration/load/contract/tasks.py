@@ -1,4 +1,4 @@
-"""What became of the tasks that plain Locust users took from a schedule."""
+"""What became of the tasks that the users of an ordinary locustfile took from a schedule."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeVar

@@ -89,7 +89,7 @@ def check_arguments(arguments: Sequence[str]) -> None:
     """Raises a ValueError if the words of --locust-options set a reserved option."""
     actions = get_parser(())._actions  # noqa: SLF001
     known = {name for action in actions for name in action.option_strings}
-    # A file of plain Locust users may define options of its own with these names.
+    # An ordinary locustfile may define options of its own with these names.
     planned = [
         action
         for action in actions

@@ -83,7 +83,8 @@ class NewUsers:
     """The users of one process, in a closed loop.
 
     If all users began a sequence together, its steps would come in waves, and the last ones hardly
-    at all. So such a user's login includes a number of steps, which differs from user to user.
+    at all. So such a user's login includes a number of steps, which differs from user to user
+    and is less than twice the length of the sequence.
 
     Args:
         head_start: how many tasks each user runs at least before the warm-up.
@@ -220,7 +221,7 @@ class NewUsers:
                 self._run_task(life, tasks)
 
     def _enter_task_set(self, life: Life, tasks: TaskSet) -> None:
-        """A user may never leave its first task set, so chance must not decide how many get it."""
+        """A user may never leave its first task set, so that is assigned by weight, not chance."""
         task_sets = [task for task in life.user.tasks if isinstance(task, type)]
         if not life.has_task_set and tasks._task_queue[0] in task_sets:
             place = (self._offset + life.number * GOLDEN_STEP) % 1

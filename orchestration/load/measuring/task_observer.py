@@ -1,4 +1,4 @@
-"""Records the requests of plain Locust users that take their tasks from a `TaskSchedule`."""
+"""Records the requests of an ordinary locustfile whose tasks come from a `TaskSchedule`."""
 
 from __future__ import annotations
 

@@ -1,11 +1,13 @@
-"""Hands tasks to plain Locust users at a fixed rate, so that the load does not slow down.
+"""Hands tasks to an ordinary locustfile's users at a fixed rate, so the load does not slow down.
 
 The users of each class form a pool. An arrival is given to a class at random, and there to an idle
 user. If none is idle, it waits, and that wait counts toward the task's first request.
 
 The pauses of `wait_time` are drawn, but not slept. They only decide the mix: a class or a user
-with shorter pauses gets more arrivals, as it would run more tasks in plain Locust. Response times
-have no part in that, or the requests that a quorum slows down would become rarer.
+with shorter pauses gets more arrivals, as it would run more tasks in Locust itself. Every task's
+requests count as 10 ms for this purpose. With real response times, the requests that a quorum slows
+down would become rarer. Within a class, `integration/task_hooks.py` deals the tasks from a shuffled
+deck, so that chance has little effect on their shares.
 
 Each user keeps its connection open, and some servers accept only 100. So a limited number of users
 take turns, and the others are a reserve for the times when all of those are busy.
