@@ -46,6 +46,9 @@ if TYPE_CHECKING:
 # A read is stale if it missed a write of any process that was acknowledged before the read began.
 # Stale reads are only counted, since these guarantees allow them.
 #
+# A client's read follows its previous operation, even if it starts at the instant when that one
+# ends. A compare-and-set with an unknown outcome counts as a plain write.
+#
 # Comparing two operations at a time gives the counts, and explains most violations. If it finds
 # none, a search decides whether one order of the writes satisfies all processes.
 
@@ -157,6 +160,11 @@ def behind(read: Operation, before: Operation) -> Witness:
 # Final reads show the last version of a key. An acknowledged write is lost if all final reads show
 # an older version. A write is not checked if a later acknowledged write replaced it, because that
 # would hide the loss. The count is therefore exact for keys that are written once.
+#
+# Times, positions and the key's other reads decide what is older: in some order that the model
+# allows, one final read must follow all acknowledged writes. If no such order exists, but any of
+# several concurrent writes may be the lost one, one of them is reported. Likewise, one append is
+# reported if no single final read contains the text of all appends after the last overwrite.
 
 
 class Endings(NamedTuple):
