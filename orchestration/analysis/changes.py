@@ -203,7 +203,7 @@ def noise_floor(
 
     It is the largest of three: the difference between trials, that between calibrated runs, and
     `LEAST_PERCENT`. If no restart was measured, it combines `ASSUMED_PERCENT` and `DRIFT_RATIO`
-    times the difference between trials.
+    times the difference between trials, as the root of the sum of their squares.
     """
     trial_noise = _trial_noise(logarithms(base), logarithms(new))
     if restarts is None:

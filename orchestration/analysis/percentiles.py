@@ -55,6 +55,10 @@ class Pool:
 
         The trials show how uncertain the share of requests below that latency is. If it is
         99% ±0.4%, the interval of p99 extends from p98.6 to p99.4.
+
+        The interval is limited to the range of the trials' own percentiles, extended by the 95%
+        margin of their mean. On each side, it spans at least the standard error that independent
+        requests would have.
         """
         merged = self._merged
         value_ms = merged.percentile_ms(level)

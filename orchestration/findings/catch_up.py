@@ -12,7 +12,12 @@ from orchestration.trials.audit import FOREIGN_SHARE
 
 
 def catch_up_figure(trials: Sequence[TrialRow]) -> Figure | None:
-    """Return the mean over the trials; None if one has no value, since that may be the worst."""
+    """Return the mean over the trials; None if one has no value, since that may be the worst.
+
+    If the mean latency is marked, the catch-up time gets the same mark. It stays unmarked if CPU
+    contention or lag is the only cause, and the latency is at most `FOREIGN_SHARE` of the catch-up
+    time.
+    """
     times_ms = [row.catch_up_ms for row in trials if row.catch_up_ms is not None]
     latency = latency_figure(trials, "mean")
     if len(times_ms) < len(trials) or latency is None:

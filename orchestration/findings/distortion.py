@@ -16,7 +16,17 @@ TURNS_PER_REQUEST: Final = 2
 
 
 def possible_distortion_ms(trials: Sequence[TrialRow], statistic: str) -> float:
-    """Estimate by how much a statistic could be lower on an idle machine."""
+    """Estimate by how much a statistic could be lower on an idle machine.
+
+    The estimate is the sum of two parts:
+
+    - Twice the CPU contention of the nodes.
+    - Twice the lag of the load generator, or its own wait for a CPU if that is more. That wait is
+      the fraction of the time for which it had no CPU, times the latency, but at most twice its
+      p99 lag.
+
+    It never takes a mean or a median below the predicted latency, which no machine can change.
+    """
     if (latency := pooled(trials, statistic)) is None:
         return 0.0
     contention_ms = latency.value * fmean(map(_contention_share, trials))

@@ -16,7 +16,11 @@ def is_full(utilization: float | None) -> bool:
 
 
 def was_cpu_withheld(row: TrialRow) -> bool:
-    """Whether a hypervisor or a CPU limit can explain why scheduled tasks fell behind."""
+    """Whether a hypervisor or a CPU limit can explain why scheduled tasks fell behind.
+
+    The withheld fraction of the CPU time must exceed both `LEAST_WITHHELD` and half of the relative
+    shortfall in throughput. A sweep repeats such a trial, unlike one that merely filled the cores.
+    """
     if row.tasks is None or not row.offered_rate:
         return False
     withheld = (row.machine.stolen or 0.0) + (row.machine.throttled or 0.0)

@@ -167,7 +167,8 @@ def _is_due_to_store(
     """Whether the store, not the load generator or the machine, made a statistic differ.
 
     On a busy machine 1 ms at k=0 is invalid, but 50 ms at k=3 still cost about 49 ms more: the
-    machine added at most that 1 ms.
+    machine added at most that 1 ms. So if only the baseline is distorted, a difference of at least
+    five times its latency is valid.
     """
     new_ms, old_ms = _distortion_ms(trials, statistic), _distortion_ms(base, statistic)
     # Two measured lags cancel each other out, but an upper bound cancels nothing.

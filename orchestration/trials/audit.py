@@ -171,7 +171,11 @@ def usually_open(rate_per_s: float, response_s: float, window_s: float) -> float
 def excessive_send_lag(
     send_delay_ms: TrialLatency, samples: int, link_wait_ms: float
 ) -> Reason | None:
-    """Return a reason if requests were sent too late. Slow links raise the limit."""
+    """Return a reason if the p99 scheduling lag was too long.
+
+    The limit is `LONGEST_SEND_LAG_MS`, or `FOREIGN_SHARE` of the mean wait for the links if that is
+    more.
+    """
     lag_ms = send_delay_ms.p99 or 0.0
     limit_ms = max(LONGEST_SEND_LAG_MS, FOREIGN_SHARE * link_wait_ms)
     if samples < SEND_LAG_SAMPLES or lag_ms <= limit_ms:
@@ -189,6 +193,11 @@ def _find_failed_start(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether the load or the data is unusable.
+
+    That is so if the load ended early, no request succeeded, a follower differs although it has
+    caught up, the leader's data could not be compared, or writes bypassed their quorum.
+    """
     if evidence.has_ended_early:
         return "invalid", Reason(
             Code.ENDED_EARLY,
@@ -206,6 +215,7 @@ def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_miscount(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether the leader counted fewer writes than it acknowledged, or more than were sent."""
     stored, written, sent = evidence.stored, evidence.written, evidence.sent
     if stored is None:
         return None
@@ -217,6 +227,14 @@ def _find_miscount(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether the load generator was the limit, in one of three ways.
+
+    - One of its processes used more than `BUSY_CPU_SHARE` of a core.
+    - In a closed loop, the gaps between requests took more than `FOREIGN_SHARE` of the clients'
+      time. This does not apply to an ordinary locustfile, whose users may pause by design.
+    - It added more than `FOREIGN_SHARE` to every statistic that has enough samples. If it added
+      that much only to some, the trial is ``ok`` and those statistics are marked.
+    """
     if (share := evidence.generator_cpu_share) > BUSY_CPU_SHARE:
         return "generator-bound", Reason(Code.GENERATOR_CPU, {"share": share})
     pause_ms = evidence.pause_ms or 0.0
@@ -236,6 +254,11 @@ def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_connections(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether requests waited for connections that the load would need even without a queue.
+
+    That need is the rate times the fastest response, or times the predicted latency if that is
+    longer.
+    """
     queued, completed, connections = evidence.queued, evidence.completed, evidence.connections
     if queued <= QUEUED_SHARE * completed:
         return None
@@ -298,6 +321,7 @@ def _contention_code(machine: MachineUse) -> Code:
 
 
 def _find_bursts(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether the p99 scheduling lag was excessive. After a stall, the trial only gets a note."""
     if (evidence.service_ms.p99 or 0.0) > STALL_RATIO * (evidence.send_delay_ms.p99 or 0.0):
         return None
     reason = excessive_send_lag(evidence.send_delay_ms, evidence.headline_ok, evidence.link_wait_ms)

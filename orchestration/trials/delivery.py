@@ -37,7 +37,11 @@ HELD_BACK: Final = frozenset({Code.CONNECTION_LIMIT, Code.FEW_USERS})
 
 
 def has_kept_up(row: TrialRow) -> bool:
-    """Whether the requests were answered at the rate at which they were due."""
+    """Whether the requests were answered at the rate at which they were due.
+
+    A ``generator-bound`` or ``invalid`` trial has kept up only if no request was dropped or left
+    unfinished, at most 1% failed, and the backlog grew by at most 5% of the scheduled requests.
+    """
     if row.status in {"ok", "machine-bound", "saturated"}:
         return row.status != "saturated"
     # The audit ended before its rules on the rate, so apply their limits without allowances.
@@ -48,7 +52,11 @@ def has_kept_up(row: TrialRow) -> bool:
 
 
 def was_delivered(trials: Sequence[TrialRow]) -> bool:
-    """Whether the cluster had the whole planned load. With less, its latency could be too low."""
+    """Whether the cluster had the whole planned load. With less, its latency could be too low.
+
+    The cluster must have kept up, and the load generator must have had enough connections and
+    users. In a closed loop, lag must have taken less than `LOST_SHARE` of the users' time.
+    """
     if any(row.cause.code in HELD_BACK or not has_kept_up(row) for row in trials):
         return False
     if trials[0].rate:
@@ -107,7 +115,16 @@ def _backlogs(trials: Sequence[TrialRow]) -> Iterator[Backlog]:
 
 
 def find_overload(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
-    """Whether an application fell behind its tasks. Reads can hide that, so each name counts."""
+    """Whether an application fell behind its tasks. Reads can hide that, so each name counts.
+
+    It did if a task was dropped, if many requests failed as in an overload, or if a backlog grew.
+    A backlog counts only if both of these hold:
+
+    - Apart from stalls, it grew by more than `TASK_GROWTH_SHARE` of its arrivals, and by more than
+      `BACKLOG_DEVIATIONS` standard deviations.
+    - At the end, it exceeds `BACKLOG_RATIO` times the requests that would be in flight without a
+      queue, plus `LEAST_BACKLOG` requests or `BRIEF_BACKLOG_S` of arrivals, whichever is more.
+    """
     if (tasks := evidence.tasks) is None:
         return None
     if evidence.dropped:
@@ -130,6 +147,11 @@ def find_overload(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def find_missed_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    """Whether requests were dropped, too few completed, or the backlog grew.
+
+    The users of an ordinary locustfile may pause by design, so these rules do not apply to them.
+    Their trial is ``invalid`` instead if an HTTP request never finished.
+    """
     offered, completed = evidence.offered, evidence.completed
     if evidence.has_think_time:
         # A user that hangs sends nothing more, so one request can stand for much of the load.

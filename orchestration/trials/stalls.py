@@ -1,4 +1,14 @@
-"""Decides whether the database stalled during a trial. Pure."""
+"""Decides whether the database stalled during a trial. Pure.
+
+A *silence* is a time in which requests were in flight, but none got a response. It is a stall if
+its length reaches all of these limits:
+
+- `SHORTEST_STALL_MS` plus the load generator's own lag.
+- `LATENCY_RATIO` times the request's usual latency. That is its lower quartile, or its minimum if
+  the silence covers more than half of the trial.
+- The time in which a load process receives `LEAST_MISSED_RESPONSES` responses on average, or
+  `LEAST_MISSED_TASKS` if an ordinary locustfile runs at a fixed rate.
+"""
 
 from typing import Final
 

@@ -1,4 +1,28 @@
-"""What changed between two runs: the content of ``comparison.json``."""
+"""What changed between two runs: the content of ``comparison.json``.
+
+`analysis.changes` decides whether a change is confirmed. This module adds whether an increase is
+*large*, in which case the comparison does not pass even without a confirmation. An increase is
+large if it exceeds `LARGE_PERCENT`, or ``--margin`` if that is more. It counts from:
+
+- the value of BASE, for the mean, the median and the throughput of all requests;
+- the value of BASE, for the mean of one request name or of the reads of a built-in workload. With
+  few samples, the increase must also exceed three standard errors (`chance_factor`);
+- the upper end of BASE's interval, for other percentiles, which vary more.
+
+A latency must also rise by more than a tolerance (`_Tolerance.ms`), which is at least 0.5 ms. At
+k=0, or if the latency is marked, the tolerance is a quarter of the difference between BASE's two
+smallest k. Between valid latencies, that quarter is capped at `MOST_NOISE_MS`. For a marked mean or
+median, it is capped at `MOST_NOISE_MS` or BASE's value, whichever is more.
+
+Two kinds of increase beyond the noise floor are ``unclear`` rather than ``slower``:
+
+- An increase of at most 0.5 ms at k=0, if BASE has another k. It passes.
+- An increase that the growth of the possible distortion explains. It counts as large.
+
+A busier BASE can hide an increase. If its possible distortion exceeds that of NEW, the difference
+is therefore first subtracted from its mean and its median. A marked latency that is large only for
+that reason, without having risen, is ``unknown``.
+"""
 
 from __future__ import annotations
 
@@ -506,7 +530,11 @@ def _with_size(
 
 
 def _compare_bounds(metric: MetricChange, reason: str, tolerance: _Tolerance) -> MetricChange:
-    """Compare a metric of which CPU contention or lag has marked at least one side."""
+    """Compare a metric of which CPU contention or lag has marked at least one side.
+
+    It has no noise floor. It is slower or faster if the two intervals are 25% (or ``--margin`` if
+    that is more) plus 0.5 ms apart, and its increase is large if they are 10% plus 0.5 ms apart.
+    """
     if not (metric.base_figure and metric.new_figure):
         return replace(metric, reason=reason)
     old, new = metric.base_figure.bounds, metric.new_figure.bounds

@@ -1,6 +1,8 @@
 """The schedule of a quick sweep, which runs trials only at k=0, and derives every other k.
 
-It has no burn-in and repeats no trials, because it is as easy to run all of it again.
+It has no burn-in and repeats no trials, because it is as easy to run all of it again. All rows of a
+block share one replica check. With a YCSB workload, the waits are those after the first second, in
+which the records are loaded.
 """
 
 from dataclasses import replace
