@@ -472,7 +472,10 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
 
 
 def is_rough(row: TrialRow) -> bool:
-    """Without a quorum, an application usually runs out of this machine's CPU time first."""
+    """Without a quorum, an application usually runs out of this machine's CPU time first.
+
+    The search finds such a limit only to within half a doubling, which is about 40%.
+    """
     return row.tasks is not None and not row.k and (is_machine_full(row) or row.cause.code in LAGS)
 
 
