@@ -4,6 +4,16 @@ A result is worse or better only if the difference is large, and was seen in so 
 chance is unlikely to explain it. If two setups are equal, every order of their outages is equally
 likely. So the chance that NEW has all the longest outages is 1/2 with one outage each, 1/6 with
 two, and 1/20 with three.
+
+A difference is *large* in three cases:
+
+- Every outage of one drill exceeds every outage of the other by more than the `Margin`.
+- A count, such as the lost writes, is above zero in only one drill.
+- Only NEW did not recover from an outage, which already exceeds every outage of BASE by more than
+  the margin.
+
+It *repeats* if so many outages of one drill exceed all those of the other that two equal setups
+with independent outages would do so with a probability of at most `MAX_CHANCE`.
 """
 
 import math
