@@ -273,10 +273,10 @@ class PromotionOutlook(BaseModel):
     )
     write_quorum: int = Field(description="The k that the new epoch would start with.")
     followers: int = Field(description="The number of followers.")
-    electors: int = Field(description="The number of voting nodes.")
-    majority: int = Field(description="The number of voting nodes that must be reachable.")
+    electors: int = Field(description="The number of nodes that have a vote.")
+    majority: int = Field(description="The number of electors that must be reachable.")
     answering: int = Field(
-        description=("The number of voting nodes that are reachable and have their data.")
+        description=("The number of electors that are reachable and have their data.")
     )
     required: int = Field(
         description=(

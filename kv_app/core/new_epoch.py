@@ -93,7 +93,7 @@ class SealQuorum:
         match self.shortfall:
             case Shortfall.NO_MAJORITY:
                 return (
-                    "too few voting nodes are reachable with their data "
+                    "too few electors are reachable with their data "
                     f"({self.answering} of {self.electors}, {self.majority} required)"
                 )
             case Shortfall.ONLY_ON_LEADER:

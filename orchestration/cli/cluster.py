@@ -412,8 +412,8 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
                 "--users",
                 "-u",
                 type=options.users.type,
-                help="Start the load with N users (closed loop). Default: 5 users of a plain "
-                "locustfile, and otherwise 50 requests/s.",
+                help="Start the load with N users (closed loop). Default: 5 users of an "
+                "ordinary locustfile, and otherwise 50 requests/s.",
             ),
             options.locust_options,
             options.init,

@@ -31,7 +31,7 @@ class CustomWorkload:
     """A user's workload, as the manifest stores it.
 
     Attributes:
-        kind: ``locust`` for plain Locust users; ``key-value`` for ``KvUser``;
+        kind: ``locust`` for an ordinary locustfile; ``key-value`` for ``KvUser``;
             ``sql`` for ``SqlUser``; ``pgbench`` for scripts of pgbench.
         path: the absolute path of the file, or the name of a script that is built into pgbench. Of
             several scripts it is the first. For Locust it can also be a folder, or several paths
@@ -40,7 +40,7 @@ class CustomWorkload:
             SHA-256 of their hashes. It is empty if there is no file.
         host: the value of ``--host``; empty if the locustfile names the application's URL, or has
             none.
-        loads_leader: whether plain Locust users got the leader as their host, because they name
+        loads_leader: whether an ordinary locustfile got the leader as its host, because it names
             none.
         init, init_digest: the absolute path and the SHA-256 of the ``--init`` file, which prepares
             a local cluster; empty without one.
@@ -115,7 +115,7 @@ class CustomWorkload:
         return f"custom-{name}" if name in RESERVED_NAMES else name
 
     def check_quorum_applies(self, engine: Engine) -> None:
-        """Refuse plain Locust users if k is an option of the client, which they never receive."""
+        """Refuse an ordinary locustfile if k is an option of the client, which it never gets."""
         if self.kind == "locust" and engine.quorum_is_of == "client":
             raise UsageError(
                 f"Quorumeter cannot vary k for the users of {self.name}, because with "

@@ -121,7 +121,7 @@ def make_goal(
         confirm: the number of additional trials at the final rate.
         start_per_s: the first rate; raised if it gives too few requests for the percentile.
         may_lengthen: whether trials may be longer than the scenario's at low rates.
-        samples_per_arrival: how many of the SLO's requests a task of plain Locust users sends.
+        samples_per_arrival: how many of the SLO's requests a task of an ordinary locustfile sends.
         say: receives a message if the first rate was raised.
 
     Raises:

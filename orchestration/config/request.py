@@ -42,7 +42,7 @@ T = TypeVar("T")
 DEFAULT_RATE_PER_S = 260.0
 DEFAULT_DURATION_S = 4.0
 DEFAULT_TRIALS = 5
-# Plain Locust users often wait for seconds between requests, so their trials are longer.
+# An ordinary locustfile often waits for seconds between requests, so its trials are longer.
 LOCUST_USERS = 10
 LOCUST_WARMUP_S = 2.0
 LOCUST_DURATION_S = 10.0

@@ -63,7 +63,7 @@ class Scenario(LoadSettings):
         duration_s: the measured window; None ends a trial by ``total_requests`` alone.
         rate_per_s: arrivals per second of an open loop; None for a closed loop.
         users: clients of a closed loop, back to back. In an open loop it is None, unless it fixes
-            the number of plain Locust users that take the tasks.
+            the number of an ordinary locustfile's users that take the tasks.
         total_requests: requests after which a trial ends; None ends it by ``duration_s``.
         record_count: number of distinct keys; None uses the workload's default.
         value_bytes: smallest and largest size of a value; None uses the workload's default.
@@ -174,8 +174,8 @@ class Scenario(LoadSettings):
             raise UsageError("Pass either --rate (open loop) or --users (closed loop).")
         if self.rate_per_s is not None and self.users is not None and not self.has_plain_users:
             raise UsageError(
-                "--users can be combined with a rate only for plain Locust users, who take the "
-                "tasks. This workload needs no users for that, so omit --users."
+                "--users can be combined with a rate only for an ordinary locustfile, whose "
+                "users take the tasks. This workload needs no users for that, so omit --users."
             )
         if self.schedules_tasks and self.total_requests is not None:
             raise UsageError(
@@ -261,7 +261,7 @@ class Scenario(LoadSettings):
 
     @property
     def schedules_tasks(self) -> bool:
-        """Whether plain Locust users take their tasks from a schedule."""
+        """Whether an ordinary locustfile's users take their tasks from a schedule."""
         return self.has_plain_users and self.rate_per_s is not None
 
     @property
@@ -315,7 +315,7 @@ class PlannedTrial:
         pilot_step: its number among the trials of the pilot, from 1; 0 for other trials.
         key_prefix: what an existing cluster requires before the keys of its load.
         users, warmup_s: what scheduled tasks need; None for the scenario's.
-        head_start: how many tasks each plain Locust user runs before the warm-up.
+        head_start: how many tasks each user of an ordinary locustfile runs before the warm-up.
         purpose: the name of a load that only prepares trials, such as "survey".
     """
 

@@ -37,8 +37,8 @@ class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
         is_growing: whether the cluster was saturated, so that a longer trial would give any higher
             latency.
         within: where the value would lie on an idle machine: its 95% confidence interval, widened
-            by what CPU contention and lag may have changed. It is absent if that adds nothing to a
-            valid value, or if a marked one has no such bounds.
+            by what CPU contention and scheduling lag may have changed. It is absent if that adds
+            nothing to a valid value, or if a marked one has no such bounds.
         is_single_trial: whether a marked value had no confidence interval to widen.
     """
 

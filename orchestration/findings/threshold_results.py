@@ -309,7 +309,7 @@ def _describe_value(check: Check, outcome: ThresholdResult) -> str:
     if measured.ci95 and measured.ci95[0] <= outcome.limit <= measured.ci95[1]:
         return f"{text} (the 95% CI includes the limit)"
     ends = span(fixed(end, decimals) for end in measured.bounds)
-    return f"{text} ({ends}{unit} without CPU contention and lag)"
+    return f"{text} ({ends}{unit} without CPU contention and scheduling lag)"
 
 
 def _decimals(measured: float, outcome: ThresholdResult) -> int:

@@ -73,7 +73,7 @@ def wait_doubts(doubt: Doubt | None, name: str) -> list[Caution]:
 
 
 def application_warnings(run: Run) -> Iterator[Caution]:
-    """Yield what only a plain locustfile can have."""
+    """Yield what only an ordinary locustfile can have."""
     if run.rows and all(row.has_ignored_leader for row in run.rows):
         reason = Reason(Code.LEADER_IGNORED)
         yield Caution(f"In every trial, {reason.describe(run.manifest.engine)}.", reason.remedy)
@@ -200,7 +200,7 @@ def _slow_recoveries(run: Run) -> Iterator[Caution]:
 
 
 def _mix_of_classes(run: Run) -> Iterator[Caution]:
-    """Warn if response times, and not only pauses, decide the mix of classes in plain Locust."""
+    """Warn if response times, and not only pauses, decide the mix of classes in Locust itself."""
     usable = [row for row in run.rows if row.tasks and row.status != "saturated"]
     base_k = min((row.k for row in usable), default=0)
     tasks = merged_tasks([row.tasks for row in usable if row.tasks and row.k == base_k])
@@ -215,7 +215,7 @@ def _mix_of_classes(run: Run) -> Iterator[Caution]:
     if ours - plain > max(MIX_TOLERANCE, 1.5 / math.sqrt(tasks.total)):  # 3 standard deviations
         where = wording.as_seen(run.manifest, f"k={base_k}")
         yield Caution(
-            f"{literal(name)} ran {ours:.0%} of the tasks. In plain Locust it would run "
+            f"{literal(name)} ran {ours:.0%} of the tasks. In Locust itself, it would run "
             f"{plain:.0%} at {where}, because slow responses hold its users back.",
             "To change the mix, change the weights of the user classes.",
         )

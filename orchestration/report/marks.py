@@ -26,7 +26,7 @@ LEGEND: Final = (
 )
 # It replaces the causes of that mark if they do not affect the answer. Differences get the
 # mark too, and are no upper bounds.
-BUSY_MACHINE: Final = Caution("This includes CPU contention or lag.", mark=TOO_HIGH)
+BUSY_MACHINE: Final = Caution("This includes CPU contention or scheduling lag.", mark=TOO_HIGH)
 ORIGINS: Final = {
     "derived": "These values are derived. With --quick, only k=0 was run, and each other k adds "
     "the time to the k-th acknowledgment.",

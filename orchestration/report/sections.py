@@ -131,11 +131,11 @@ def every_trial(run: Run) -> Table:
         Column("offered/s", [fixed(row.offered_rate, 1) for row in rows]),
         Column("achieved/s", [fixed(row.achieved_rate, 1) for row in rows]),
         Column("dropped", [f"{row.dropped:,}" for row in rows]),
-        Column("p99 send delay (ms)", [fixed(row.send_delay_ms.p99, 2) for row in rows]),
+        Column("p99 scheduling lag (ms)", [fixed(row.send_delay_ms.p99, 2) for row in rows]),
     ]
     if has_event_loop:
         lags = [fixed(row.generator_lag_ms, 2) for row in rows]
-        columns.append(Column("p99 scheduling lag (ms)", lags))
+        columns.append(Column("p99 event loop lag (ms)", lags))
     columns += [
         Column(
             "load generator CPU",

@@ -199,8 +199,8 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         node_ids: the names of the nodes that the run started, by URL. Their logs have the same
             names.
         own_exit_code: the exit code that a locustfile set, which the run ignores; absent if 0.
-        tasks: only for plain Locust users at a fixed rate, which counts their tasks.
-        behavior: only for plain Locust users.
+        tasks: only for an ordinary locustfile at a fixed rate, which counts its tasks.
+        behavior: only for an ordinary locustfile.
         backlogs: with ``tasks``, the ``open_at_start`` and ``open_at_end`` of each request name.
         fastest_ms: with ``tasks``, the shortest latency of each request name.
         unqueued_ms: the same under a light load, if an earlier trial of a sweep overloaded this k.
@@ -425,8 +425,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         has_new_users: true if the survey or the head start was skipped, because it would not have
             finished at the user's pace. Otherwise it is absent.
         recoveries: the waits for an overloaded application; absent without any.
-        first_failures: of a plain locustfile, also in loads that were not measured; absent without
-            any.
+        first_failures: of an ordinary locustfile, also in loads that were not measured; absent
+            without any.
     """
 
     run: str

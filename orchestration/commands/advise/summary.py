@@ -364,8 +364,8 @@ class OwnWorkload(msgspec.Struct, frozen=True):
     Attributes:
         description: for example "the pgbench script tpcb-like".
         noun: the word for its requests, such as "transaction".
-        requests_per_task: only if a run scheduled the tasks of plain Locust users, or if the rate
-            is a scenario's. Rates then count tasks.
+        requests_per_task: only if a run scheduled the tasks of an ordinary locustfile, or if the
+            rate is a scenario's. Rates then count tasks.
         is_built_in: whether it is one of pgbench's own scripts.
         is_sql: whether it ran in pgbench or a ``SqlUser``, and not through the application.
     """

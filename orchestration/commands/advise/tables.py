@@ -91,7 +91,9 @@ def _caution_of(cost: Cost) -> Caution:
     if cost.is_overloaded:
         return Caution("This k was overloaded, so its latency would keep growing.", mark=cost.mark)
     if cost.added and cost.added.is_conclusive:
-        return Caution("This includes CPU contention or lag in the sweep.", mark=cost.mark)
+        return Caution(
+            "This includes CPU contention or scheduling lag in the sweep.", mark=cost.mark
+        )
     return Caution("The sweep is inconclusive.", "Its report says why, and what to do.", cost.mark)
 
 

@@ -709,8 +709,8 @@ def _finding(outcome: QuorumOutcome, plan: ChaosPlan) -> str:
         return "The result is unknown"
     if outcome.faults:
         return "No data was lost"
-    pause = outcome.outage_in_words(SILENT_FOLLOWER)
-    return f"Writes paused {pause}" if outcome.is_blocked else f"Writes paused for {pause}"
+    downtime = outcome.outage_in_words(SILENT_FOLLOWER)
+    return f"Writes stopped {downtime}" if outcome.is_blocked else f"Writes stopped for {downtime}"
 
 
 def _replication(quorums: Sequence[int], engine: Engine) -> str:

@@ -172,7 +172,7 @@ def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[Topic, str]:
 def _downtime(summary: DrillSummary) -> str:
     if not (times_s := [outage.downtime_s for outage in summary.outages]):
         if summary.has_fault:
-            return f"none (longest pause: {seconds(summary.longest_gap_s)})"
+            return f"none (longest wait: {seconds(summary.longest_gap_s)})"
         return "not measured"
     text = seconds(max(times_s))
     if not summary.outages[-1].is_over:

@@ -30,7 +30,7 @@ _OBSTACLES: Final[Mapping[Obstacle, Caution]] = {
 _NO_COMMIT: Final = Caution(
     "one of its commits could not be interrupted",
     "Each interrupted commit occupies a user and a connection, so raise `--users` and the "
-    "application's workers, or name a stored value in fewer requests.",
+    "application's background workers, or name a stored value in fewer requests.",
 )
 _NO_QUORUM: Final = Caution("with k=0 a commit need not survive the crash", "Use `--k 1` for that.")
 
@@ -92,7 +92,7 @@ def findings(writes: CheckedWrites) -> Iterator[Caution]:
         if writes.found_in:
             remedy = (
                 f"Some are in {series(map(code, writes.found_in))}. If that is a queue, check its "
-                "worker, or raise `--timeout`."
+                "background worker, or raise `--timeout`."
             )
         examples = series(map(code, writes.lost_values))
         yield Caution(
@@ -120,8 +120,8 @@ def findings(writes: CheckedWrites) -> Iterator[Caution]:
             sign = f"{content} in column {trait.column} of {code(trait.table)}"
         yield Caution(
             f"{which} the fault still have {sign}, unlike the oldest.",
-            "If that marks unfinished work, check that its worker resumes, and repeats the jobs "
-            "that were interrupted.",
+            "If that marks unfinished work, check that its background worker resumes, and repeats "
+            "the jobs that were interrupted.",
         )
 
 

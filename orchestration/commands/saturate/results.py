@@ -74,7 +74,8 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
         response_ms: the latency of all requests at this rate, if it is not a lower bound.
         shown_ms: as in a sweep's configuration.
         is_machine_full: whether each trial of scheduled tasks that missed the SLO lacked CPU time.
-        may_meet_when_idle: whether CPU contention and lag can explain each trial that missed it.
+        may_meet_when_idle: whether CPU contention and scheduling lag can explain each trial that
+            missed it.
     """
 
     rate: float
@@ -187,7 +188,7 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         precision: the relative difference between neighboring rates.
         results: one per k.
         unit: only for a custom workload: what the rates count: ``request``, ``transaction``, or
-            ``task`` for plain Locust users.
+            ``task`` for an ordinary locustfile.
         hidden: only if the cluster hides its k. The k of its result, 0, then counts only the
             visible followers.
     """

@@ -59,7 +59,7 @@ _RISKS = {
         "Too few followers are reachable to guarantee that one of them has every acknowledged "
         "write. Bring more nodes back."
     ),
-    Risk.NO_MAJORITY: "A majority of the voting nodes is required. Bring more nodes back.",
+    Risk.NO_MAJORITY: "A majority of the electors is required. Bring more nodes back.",
 }
 
 

@@ -66,7 +66,7 @@ class ComposeCluster(AttachedKvCluster):
         """
         if not COMPOSE_FILE.is_file():
             raise ClusterError(
-                f"{COMPOSE_FILE} does not exist. Run --engine compose from a clone of the project."
+                f"{COMPOSE_FILE} does not exist. Run --in compose from a clone of the project."
             )
         self._command = find_compose()
         self._start_containers()

@@ -112,7 +112,7 @@ def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPr
     reason = "" if is_here else risk_of_loss(KV, survivors, followers, required)
     if answering < majority:
         reason = (
-            f"too few voting nodes are reachable with their data ({answering} of "
+            f"too few electors are reachable with their data ({answering} of "
             f"{len(electors)}, {majority} required)"
         )
     return PromotionPreview(

@@ -15,7 +15,7 @@ class Risk(StrEnum):
     """Why a promotion could lose acknowledged writes. The values are the node's ``reason``."""
 
     NO_MAJORITY = "no_majority"
-    """No majority of the voting nodes is reachable."""
+    """No majority of the electors is reachable."""
     ONLY_ON_LEADER = "only_on_leader"
     """With k=0, the old leader is unreachable. No number of reachable followers makes up for it."""
     TOO_FEW_FOLLOWERS = "too_few_followers"

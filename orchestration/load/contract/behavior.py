@@ -54,7 +54,7 @@ Mix: TypeAlias = dict[str, TaskRuns]
 
 
 class Behavior(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What the users of a plain locustfile did.
+    """What the users of an ordinary locustfile did.
 
     Attributes:
         start_errors: the requests that failed before a user's first task, by name and error code.

@@ -21,7 +21,7 @@ class Tasks(msgspec.Struct, frozen=True, kw_only=True):
         users: the number of users that took tasks.
         due: how many tasks were scheduled in the measured period, by user class.
         plain_pace: by user class, a number in proportion to the tasks that the class would run in
-            plain Locust, at this trial's latencies.
+            Locust itself, at this trial's latencies.
         queued: how many tasks found no idle user.
         busy_share: the fraction of the users that tasks would occupy if the application had no
             queue, in the class where it is highest. Pauses within a task count half.

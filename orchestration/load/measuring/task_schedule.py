@@ -96,8 +96,8 @@ class PooledUser:
     """A user, and the task that it is running.
 
     Attributes:
-        clock_ns: how far the user would have come in plain Locust. The one that is furthest behind
-            gets the next task.
+        clock_ns: how far the user would have come in Locust itself. The one that is furthest
+            behind gets the next task.
         order: decides at random between users with equal clocks.
         reserve: its number in the reserve, from 1; 0 for a regular user.
         task: what identifies the running task; None between tasks.

@@ -25,7 +25,7 @@ CUT_OFF = {"role": "leader", "is_open": True, "contiguous": 20, "holes": 0}
 
 def too_few(answering):
     """The promotion preview of a node that cannot reach a majority."""
-    return {"reason": f"too few voting nodes ({answering} of 5)"}
+    return {"reason": f"too few electors ({answering} of 5)"}
 
 
 # The response of a newly promoted node.
@@ -90,7 +90,7 @@ def test_refusal_by_who_sees_one_node_only_does_not_advise_force(monkeypatch, ca
     """Whether the other nodes are down is unknown from here; finding out requires working URLs."""
     assert failover(monkeypatch, outside(2, foreseen=too_few(1)), *published(2)) == 2
     told = all_told(capsys)
-    assert "Cannot fail over safely: too few voting nodes (1 of 5)." in told
+    assert "Cannot fail over safely: too few electors (1 of 5)." in told
     assert "http://n0, http://n1, http://n3, http://n4 and http://n5 may be reachable only" in told
     assert "--node" in told
     assert "--force" not in told
@@ -115,7 +115,7 @@ def test_forced_promotion_names_its_risk_before_asking(monkeypatch, capsys):
     monkeypatch.setattr(click, "confirm", lambda *_, **__: False)
     control = outside(1, 2, foreseen=too_few(2))
     assert failover(monkeypatch, control, *published(1, 2), force=True, is_agreed=False) == 2
-    assert "may lose data: too few voting nodes (2 of 5)." in all_told(capsys)
+    assert "may lose data: too few electors (2 of 5)." in all_told(capsys)
 
 
 @pytest.mark.parametrize("force", [True, False])

@@ -102,7 +102,11 @@ def test_lag_with_a_delivered_load_withholds_no_other_answer(text):
     ("limit", "status", "text"),
     [
         (11, "passed", "10.0* ms at k=1"),
-        (9, "unknown", "10.0* ms (4.0 to 10.0 ms without CPU contention and lag) at k=1"),
+        (
+            9,
+            "unknown",
+            "10.0* ms (4.0 to 10.0 ms without CPU contention and scheduling lag) at k=1",
+        ),
         (3, "breached", "10.0* ms at k=1"),
     ],
 )

@@ -85,7 +85,7 @@ def resolve(tmp_path, monkeypatch, as_if_installed):  # noqa: ARG001 - fixtures 
         ("sql.py", {"engine": "valkey"}, "SqlUser in sql.py requires a SQL database"),
         ("sql.py", {"attach_url": DATABASE, "init_file": Path("schema.sql")}, "--init cannot"),
         ("sql.py", {"engine": "postgres", "init_file": Path("no.sql")}, "Cannot read .*no.sql"),
-        ("kv.py", {"rate_per_s": 5.0, "users": 3}, "only for plain Locust users"),
+        ("kv.py", {"rate_per_s": 5.0, "users": 3}, "only for an ordinary locustfile"),
         ("locust.py", {"engine": "mongodb"}, "each client chooses k"),
         ("locust.py", {"engine": "valkey"}, "each client chooses k"),
         ("locust.py", {"thresholds": ("p99 of write < 1s",)}, "in quotes"),

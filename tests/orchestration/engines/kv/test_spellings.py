@@ -49,7 +49,7 @@ def cluster_with(*responding):
             "/admin/quorum": {"write_quorum": 1, "followers": 2},
             "/admin/delays": {"min_delay_ms": 0, "max_delay_ms": 0},
             "/admin/links": {"epoch": 1, "last_seq": 5, "stable_seq": 5, "links": links},
-            "/admin/promote": outlook(index, index, reason="too few voting nodes"),
+            "/admin/promote": outlook(index, index, reason="too few electors"),
         }
         return httpx.Response(200, json=bodies[request.url.path])
 
