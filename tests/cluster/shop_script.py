@@ -12,8 +12,8 @@ DELAY_MS = 50
 
 def script_of(guide, heading):
     """Return the first commands below a heading, with a free port."""
-    page = (ROOT / f"docs/guides/{guide}.md").read_text(encoding="utf-8")
-    script = re.sub(r"(?m)^\$ ", "", page.partition(f"## {heading}")[2].split("```")[1])
+    commands = code_after(ROOT / f"docs/guides/{guide}.md", heading)
+    script = re.sub(r"(?m)^\$ ", "", commands)
     return script.replace("28000", str(free_ports(1)[0]))
 
 

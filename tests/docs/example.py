@@ -1,6 +1,6 @@
 """`nox -s example`: measures reports/example again, and writes its results into the pages.
 
-That takes 45 minutes on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
+That takes 55 minutes on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
 ``--draw`` only rebuilds the reports and the pages from the stored runs.
 """
 
@@ -14,7 +14,7 @@ import sys
 import tempfile
 from contextlib import redirect_stdout
 from functools import partial
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from unittest.mock import patch
 
 import msgspec
@@ -25,6 +25,7 @@ from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.system.terminal import make_console
 from orchestration.text import share
+from tests.docs import application_guide
 from tests.docs.pages import ROOT
 
 EXAMPLE = ROOT / "reports" / "example"
@@ -82,6 +83,7 @@ def measure_scenes(scratch):
         manifest.write_text(text, "utf-8")
         keep(latest, EXAMPLE / name)
     shutil.copyfile(latest / REQUEST_LOG, EXAMPLE / "drill" / REQUEST_LOG)
+    application_guide.store(example_scenes.follow_application_guide(scratch))
     example_scenes.capture_live_page(scratch, LINKS)
 
 
@@ -165,9 +167,22 @@ def with_run(folder, page, columns=88):
     )
 
 
-def with_shop_search(page):
-    before, heading, search = page.partition("## Find the highest rate")
-    return before + heading + with_run(EXAMPLE / "shop-saturate", search)
+def below(heading, page, with_part):
+    before, line, section = page.partition(f"## {heading}\n")
+    assert line, f"the page has no heading {heading!r}"
+    return before + line + with_part(section)
+
+
+def with_shop(page):
+    manual = "orchestration.commands.rehearsal.report.manual_folder"
+    with application_guide.in_shop(), patch(manual, return_value=PurePosixPath(".../docs")):
+        folders = sorted(Path("reports/rehearsal").iterdir())
+        for heading, folder in zip(application_guide.REHEARSALS, folders, strict=True):
+            page = below(heading, page, partial(with_run, folder, columns=100))
+        memo = printed_by(lambda: run_command(["advise", "--scenario", "shop.toml"]), columns=100)
+    three_answers = memo.partition("\nBenefit:")[0]
+    page = below("Write the memo", page, partial(with_output, output=three_answers))
+    return below("Find the highest rate", page, partial(with_run, EXAMPLE / "shop-saturate"))
 
 
 def with_prediction(page):
@@ -181,7 +196,7 @@ PARTS = {
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
     GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),
-    GUIDES / "application.md": with_shop_search,
+    GUIDES / "application.md": with_shop,
     GUIDES / "drills.md": partial(with_run, EXAMPLE / "drill"),
     GUIDES / "network.md": with_prediction,
 }

@@ -14,9 +14,10 @@ from tests.browser.live_page import press
 from tests.chromium import find_chromium
 from tests.cluster.drill import advice
 from tests.cluster.drill.patroni import SECRET, running_patroni
-from tests.cluster.shop_script import script_of
+from tests.cluster.shop_script import copy_shop, fix_shop, script_of
 from tests.cluster.tool import Tool
 from tests.cluster.web import playing
+from tests.docs.application_guide import REHEARSALS
 from tests.docs.pages import ROOT
 
 SHOP = "docs/examples/shop"
@@ -79,3 +80,14 @@ def capture_live_page(scratch, links):
         press(page, "follower4", "Freeze")
         page.wait_for_timeout(CLICK_INTERVAL_MS)
         page.screenshot(path=ROOT / "docs" / "cluster.png")
+
+
+def follow_application_guide(scratch):
+    """Run the guide's commands in its order. Two of its rehearsals are meant to fail."""
+    shop = copy_shop(scratch / "shop")
+    for heading in ("Measure the cost and the load", *REHEARSALS):
+        if heading == "Fix it":
+            fix_shop(shop)
+        script = script_of("application", heading)
+        subprocess.run(["bash", "-c", script], cwd=shop, check=False)
+    return shop

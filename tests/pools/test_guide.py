@@ -33,6 +33,10 @@ def block(heading, language=""):
     return re.sub(r"(?m)^\$ ", "", code_after(GUIDE, heading, language)).replace("28000", PORT)
 
 
+def first_sentence(heading):
+    return block(heading, "text").partition(".")[0]
+
+
 def test_the_shop_fails_two_faults_until_it_is_fixed(user):
     user.run(f"pipx install {GIT_URL}")
     free_port = f"sed -i.bak s/28000/{PORT}/ shop.toml\n"
@@ -42,7 +46,7 @@ def test_the_shop_fails_two_faults_until_it_is_fixed(user):
     user.folder /= "shop"
     failed = [fault["fault"] for fault in user.summary["faults"] if fault["outcome"] != "recovered"]
     assert failed == ["read-only", "dead-host"], output
-    assert block("Rehearse it", "text").splitlines()[0] in output
+    assert first_sentence("Rehearse it") in output
     assert "ReadOnly" in (user.folder / "reports/latest/faults/read-only/app.log").read_text()
     at_k0 = ". .venv/bin/activate\n" + block("See what k buys")
     user.run(at_k0, exit_codes=(1,))
@@ -51,7 +55,7 @@ def test_the_shop_fails_two_faults_until_it_is_fixed(user):
     assert user.summary["faults"][0]["app_lost"] == 0
     fix_shop(user.folder)
     output = user.run(". .venv/bin/activate\n" + block("Fix it"))
-    assert block("Fix it", "text").splitlines()[0] in output
+    assert first_sentence("Fix it") in output
 
 
 def test_a_project_with_migrations_a_login_and_its_own_variables(user):
