@@ -4,6 +4,9 @@ Invariant: the table is in the journal from before it is created until it has be
 final check is saved before the removal. So a later command can finish a drill that was killed.
 
 Callers hold the table's lock in the journal.
+
+The final check decides the data loss, because an old leader can acknowledge writes long after the
+outage. If that check fails or reaches only a replaced server, the loss is unknown.
 """
 
 import os

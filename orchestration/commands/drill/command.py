@@ -376,6 +376,10 @@ def _write_until_done(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> 
 
 
 def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None:
+    """After Ctrl-C during an outage, wait for writes to resume.
+
+    A second Ctrl-C ends that wait, and a third skips the final check.
+    """
     try:
         monitor.warm_up()
         if plan.trigger:

@@ -4,6 +4,9 @@ Invariant: one server is the leader at a time, and downtime is a gap between ack
 leaders. A former leader that acknowledges beside the current one is in a split brain, unless the
 current one gets those writes. It leads again only if new connections reach it and the current one
 falls silent.
+
+An outage is a change of the server, or an acknowledgment that is overdue. The members of a Galera
+cluster get each other's writes within `SHARING_NS`, and so are not in a split brain.
 """
 
 from dataclasses import dataclass, field

@@ -1,7 +1,7 @@
 """Finds the write quorum that was in effect before and after each outage; pure.
 
 The drill reads k at the start, after each outage, before each further round, and at the end.
-Without a trigger, it also reads k every 10 s after the first outage.
+Without a trigger, it also reads k once per ``--settle`` after the first outage.
 """
 
 import math

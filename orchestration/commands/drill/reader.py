@@ -7,6 +7,9 @@ It reads them all with one query. Writes that it cannot read, because it fails o
 One lock guards every change of the counts, the list of turns, the current turn and each turn's
 writes. It is never held during network I/O. `expect` is called with the lock of `Writers` held, so
 the reader must never call the writers.
+
+The time until a write is visible can be overstated by two round trips, plus the interval
+between reads; see `PRECISION`.
 """
 
 import threading

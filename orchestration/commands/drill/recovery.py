@@ -6,6 +6,11 @@ it. The application has the largest of each end. There is no upper end if a kind
 recover, or if the database was down and no request showed it.
 
 docs/reference/drills.md lists the assumptions under which the invariant holds.
+
+Two rules detect errors with status 200: no request reacted to an outage, or an unchecked write
+succeeded without waiting while the database was down. If other requests fail visibly, they miss
+such an error in a read, in a write that was not sent during the outage, and in a kind that also has
+visible errors. A response that the locustfile checks with ``catch_response`` is trusted.
 """
 
 from collections.abc import Sequence

@@ -25,6 +25,9 @@ long enough. The first matching rule gives its length:
 Besides the bounds, a result has the *observed* downtime. For a frequent request, that is the time
 between the successes before and after a run. For a rare request, it is the run itself, because most
 of the time between two successes would only be the wait for the next request.
+
+A streak can miss a random failure: `FULL_STREAK` successes in a row have a probability of 4% if a
+tenth of the requests fail.
 """
 
 from collections import deque

@@ -2,6 +2,10 @@
 
 An address identifies nothing: one server can have several, and one address can lead to several
 servers. So each engine builds a `Server` from what the server says about itself.
+
+Only `Relation.OTHER_NODE` counts as a failover. The rule for managed services was tested on a local
+imitation. On a service that is not recognized, a failover to a copy of the disk counts as a restart
+if it keeps the node and the address.
 """
 
 from enum import StrEnum

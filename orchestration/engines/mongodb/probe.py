@@ -1,4 +1,17 @@
-"""The probe of MongoDB. Each session has its own client, which discovers the members."""
+"""The probe of MongoDB. Each session has its own client, which discovers the members.
+
+Each client has a socket per member. The actions ``find``, ``insert``, ``update`` and
+``dropCollection`` are sufficient.
+
+Writes use the URL's write concern, except that ``w=0`` becomes ``w=1``. After a write concern
+error, the outcome of a write is unknown. ``readPreference`` and ``readConcernLevel`` apply only to
+a reader. ``socketTimeoutMS`` limits the wait for a write, but not for a check. ``retryWrites``,
+``retryReads``, pool sizes and other client timeouts except ``connectTimeoutMS`` have no effect.
+
+Without the role ``clusterMonitor``, the default write concern cannot be read. The k of
+``w=majority`` then follows from the members that are not hidden, and is unknown if one of them has
+priority 0.
+"""
 
 import json
 import time

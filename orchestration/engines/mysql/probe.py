@@ -2,6 +2,13 @@
 
 A writer does everything in transactions. A proxy that splits reads from writes sends all of a
 transaction to the primary, and the next transaction perhaps to a new one.
+
+With its transaction and the query for the server's identity, a write takes four round trips.
+
+If the URL lists several hosts, writes go to the first that is not read-only. A reader uses the
+first that responds, except in JDBC's modes ``replication`` and ``loadbalance``. MySQL's drivers
+have no ``target_session_attrs``. In a drill's URL, that parameter states that the application skips
+a read-only host.
 """
 
 import random

@@ -1,4 +1,11 @@
-"""The probe of PostgreSQL. Each statement is one simple query, so that poolers can route it."""
+"""The probe of PostgreSQL. Each statement is one simple query, so that poolers can route it.
+
+The probe changes no setting of its sessions. If the default isolation level makes a statement fail,
+as ``serializable`` does on a standby, that statement and later ones use ``READ COMMITTED``.
+
+If the URL lists several hosts, writes go to the first that is not read-only. A reader follows
+``target_session_attrs``, ``load_balance_hosts`` and their JDBC equivalents.
+"""
 
 import random
 import re

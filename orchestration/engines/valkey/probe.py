@@ -1,4 +1,7 @@
-"""The probe of Valkey and Redis. The table is one key, a bitmap with one bit for each number."""
+"""The probe of Valkey and Redis. The table is one key, a bitmap with one bit for each number.
+
+The search for the keys of other drills requires SCAN, and covers about 100,000 keys.
+"""
 
 import ssl
 import time
