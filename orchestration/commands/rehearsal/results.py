@@ -1,4 +1,9 @@
-"""Computes the summary of a rehearsal from the drills of its faults."""
+"""Computes the summary of a rehearsal from the drills of its faults.
+
+A write that is acknowledged during the outage makes the fault inconclusive, unless its stored value
+was checked or the locustfile accepted it with ``catch_response``, which suits a search by POST.
+Neither exception applies if the application canceled commits that waited for the quorum.
+"""
 
 import math
 from collections import defaultdict

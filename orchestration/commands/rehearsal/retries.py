@@ -1,4 +1,8 @@
-"""Provokes an application's retries, by dropping the responses to its commits before a crash."""
+"""Provokes an application's retries, by dropping the responses to its commits before a crash.
+
+If a request commits its value three times, three requests are interrupted, each at a different
+commit. The wait for the first commit takes at most three times `COMMIT_TIMEOUT_S`.
+"""
 
 from collections.abc import Sequence
 from statistics import median_low

@@ -1,4 +1,9 @@
-"""Follows the application through one fault: its baseline, the fault, and its recovery."""
+"""Follows the application through one fault: its baseline, the fault, and its recovery.
+
+A crash begins while the application waits for a response that the address has dropped. If possible,
+that is the response to a commit (`retries.py`). Otherwise, any query will do, and the wait for one
+takes at most twice `QUERY_TIMEOUT_S`.
+"""
 
 import time
 from collections import Counter
