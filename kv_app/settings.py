@@ -75,6 +75,7 @@ class Settings:
     max_value_bytes: int = _number(1024 * 1024, 0, MAX_VALUE_LIMIT_BYTES)
     max_body_bytes: int = _number(4 * 1024 * 1024, 64, 1 << 30)
     max_batch_operations: int = _number(1000, 1, MAX_BATCH_LIMIT_OPERATIONS)
+    # Applies separately to writes, to reads that wait for a position, and to linearizable reads.
     max_in_flight: int = _number(20_000, 1, 10_000_000)
     max_connections: int = _number(10_000, 1, 1_000_000)
     request_read_timeout_s: float = _number(10.0, 0.1, 3600.0)

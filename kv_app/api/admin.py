@@ -47,6 +47,7 @@ from kv_app.replication.peers import HttpPeers, PeerAnswerTooLongError, PeerErro
 from kv_app.roles.leader import Leader
 from kv_app.roles.node import Node
 
+# If a follower's dump or digest takes longer, the response has an error in its place.
 FOLLOWER_ANSWER_TIMEOUT_S = 5.0
 # The largest dump or digest that a leader accepts from a follower. It holds the response in memory
 # and validates it in one step, which blocks other requests.

@@ -57,7 +57,7 @@ def router(node: Node) -> APIRouter:
 
 
 class NodeCollector(Collector):
-    """Computes a node's metrics; ``docs/store/operations.md`` explains each."""
+    """Computes a node's metrics; ``docs/store/operations.md`` lists them."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

@@ -112,6 +112,8 @@ async def read_body(receive: Receive, max_bytes: int) -> bytes:
 def decode_value(body: bytes) -> str:
     """Returns the value in the body of a put.
 
+    If ``value`` appears twice, the last one is used. Other fields are ignored.
+
     Raises:
         MalformedError: The body is not ``{"value": "…"}``.
     """

@@ -16,9 +16,14 @@ class Condition(StrEnum):
     """Whether a node is ready for its role and, if not, why: the ``reason`` of an error."""
 
     OPEN = "open"
+    # The leader has no data, and waits until enough followers report that they have none either.
     FORMING = "forming"
+    # The node was the leader before, or has found data from an earlier leader. It merges the logs
+    # of the other nodes, and then starts a new epoch.
     RECOVERING = "recovering"
+    # The leader has been replaced, and is becoming a follower.
     SUPERSEDED = "superseded"
+    # The leader is shutting down.
     DRAINING = "draining"
     TOO_FEW_FOLLOWERS = "too_few_followers"
     NO_LEADER = "no_leader"

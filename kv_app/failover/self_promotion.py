@@ -1,6 +1,9 @@
 """A node that was the leader promotes itself, after a restart or if no newer leader comes (rule 5).
 
 Other nodes never promote themselves.
+
+A restarted leader never continues its old epoch, because it may have lost its last entries while a
+follower still has them. New entries at those positions would conflict with the follower's.
 """
 
 import asyncio

@@ -5,6 +5,9 @@ newer than the snapshot's position. That is harmless, because a replica keeps th
 a key whatever the order of arrival. After the snapshot, the same channel carries the entries above
 its position, or another snapshot with the newer versions. Each end needs extra memory for only one
 bucket's keys.
+
+At the end of each bucket, the follower removes its keys of that bucket that a full snapshot did not
+include, because they have been deleted. It keeps any keys that are newer than the snapshot.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -73,6 +76,7 @@ class EntrySink(Protocol):
 # --------------------------------------------------------------------------------------------------
 # The messages of a snapshot, written and read.
 
+# A bucket with more keys than this is sent in several chunks.
 KEYS_PER_CHUNK: Final = 512
 CHARS_PER_CHUNK: Final = 1 << 18
 WRITES_PER_MESSAGE: Final = 1000

@@ -2,6 +2,9 @@
 
 There is no task or queue between the socket and the listener. Each message is handled in the event
 loop iteration in which its bytes were read, because every further hop would add time per batch.
+
+Sending many entries at once over a channel is much cheaper than sending a request for each write to
+each follower.
 """
 
 import asyncio

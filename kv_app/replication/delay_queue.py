@@ -2,6 +2,8 @@
 
 Link delays are injected at the receiving end: messages are sent immediately, and held there until
 they are due. They therefore arrive even if their sender crashes meanwhile, as on a real network.
+
+An entry's delay is counted from when the leader appended it.
 """
 
 import asyncio
@@ -18,6 +20,7 @@ from kv_app.core.log import LogRecord
 from kv_app.core.messages import RawDelayed, RawEntries
 from kv_app.replication.timer import Timer, make_timer
 
+# The size at which the entries for a follower are divided into several messages.
 MAX_BATCH_BYTES: Final = 1 << 20
 
 _encode = msgspec.msgpack.Encoder().encode

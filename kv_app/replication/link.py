@@ -47,6 +47,7 @@ from kv_app.settings import Settings
 logger = logging.getLogger("kv_app.replication.link")
 
 MAX_ACK_BYTES = 16 << 20
+# How long a leader waits for a channel to open, and for the follower's welcome.
 CONNECT_TIMEOUT_S = 5.0
 
 _encode = msgspec.msgpack.Encoder().encode

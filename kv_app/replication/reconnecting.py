@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("kv_app.replication.link")
 
+# The interval between attempts to connect grows from this value to RECONNECT_MAX_S.
 FIRST_RETRY_S = 0.05
 CUT = "disabled by POST /admin/links"
 ISOLATED = "isolated by POST /admin/isolation"

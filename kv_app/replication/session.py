@@ -45,6 +45,7 @@ from kv_app.replication.delay_queue import Wire
 
 logger = logging.getLogger("kv_app.roles.follower")
 
+# How long a follower waits for the leader's hello.
 HELLO_TIMEOUT_S = 5.0
 
 _decode = msgspec.msgpack.Decoder(LeaderMessage).decode

@@ -7,6 +7,9 @@ neither end has to buffer the writes made during the transfer.
 If more is written meanwhile than the log holds, the follower gets a second snapshot with only the
 versions that are newer than the first, and so on. Each is smaller than the one before, until the
 log has everything that the follower is missing.
+
+The leader does not keep entries for a lagging follower, so such a follower never makes the log
+exceed its limits.
 """
 
 import logging

@@ -269,7 +269,11 @@ def _quorums_of(replica: Replica, base: BaseRecord | None) -> Quorums:
 
 
 def _delays_of(settings: Settings, own_url: str) -> DelayModel:
-    """Returns the configured link delays; between two followers, the longer one applies."""
+    """Returns the configured link delays.
+
+    After a failover, a link between two former followers uses whichever of their two distributions
+    has the higher median.
+    """
     links = settings.link_delays
     own = links.get(own_url, NO_DELAY)
     return DelayModel(

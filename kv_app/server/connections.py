@@ -1,6 +1,8 @@
 """Limits the number of connections from clients, and the time for which each may be idle or slow.
 
 All connections are checked once a second, which costs less than a timer for each request.
+
+A timeout can take effect up to two seconds late.
 """
 
 import asyncio

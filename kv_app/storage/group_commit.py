@@ -4,6 +4,10 @@ Entries that are added in one iteration of the event loop, or during a sync, sha
 small commit is synced in the event loop itself, because switching to a thread and back takes half
 as long as the sync. A large commit, or any commit after a slow sync, is synced in a thread so that
 the loop can serve requests meanwhile.
+
+A group of entries is not written until the previous group has been synced. A power failure can
+therefore damage only the last group, which lets a starting node distinguish an interrupted write
+from a corrupt disk (``wal_check``).
 """
 
 import asyncio
