@@ -129,6 +129,7 @@ def _maximum(measured: Option) -> str:
 
 
 def _failover(option: Option, next_runs: NextRuns) -> FailoverAnswer:
+    """A yes needs a failover, which the faults ``one-standby`` and ``no-quorum`` do not cause."""
     subject = next_runs.subject
     results = [
         result

@@ -1,4 +1,12 @@
-"""The one decision that the headline, the badge and the exit code express; pure."""
+"""The one decision that the headline, the badge and the exit code express; pure.
+
+`_find_cause` and `_find_gap` list the causes of each exit code in order, and ``headline.py`` words
+those with which a k is still recommended. `Outcome.is_inconclusive` decides whether the memo can
+rest on the sweep.
+
+Some bad news changes only the headline and the badge: a limit that one of the memo's runs missed,
+and a failed rehearsal, unless it missed a limit of the scenario.
+"""
 
 from collections.abc import Iterable
 from enum import Enum, auto

@@ -1,4 +1,9 @@
-"""What the memo says of a cluster that hides its k: measurements, but no setting; pure."""
+"""What the memo says of a cluster that hides its k: measurements, but no setting; pure.
+
+Such a memo omits an application's three answers, and skips the runs on local clusters. If a service
+does show its k, the memo is the usual one, but recommends no other k, and does not count the
+service's read replicas.
+"""
 
 from collections.abc import Iterable, Iterator
 

@@ -56,7 +56,10 @@ def k_with_same_cost(option: Option, advice: Advice) -> int:
 def surplus_candidates(option: Option, advice: Advice) -> int:
     """Return how many followers counted when the cost was measured, but do not in the setting.
 
-    It is not known whether they are the nearer ones, so the cost of a higher k is an upper bound.
+    A sweep of several k above 0 waits for the fastest of all followers, but the user's setting can
+    list fewer, or use ``FIRST``. It is not known whether the others are the nearer ones, so the
+    cost of a higher k is an upper bound. That bound can show that a limit is met, but not that it
+    is missed.
     """
     if not (option.k and option.has_cost and option.engine in advice.existing):
         return 0

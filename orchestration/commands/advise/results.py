@@ -552,7 +552,11 @@ def _fault_warnings(runs: Sequence[ChaosSummary]) -> list[str]:
 def _writes_lost(
     outcome: QuorumOutcome | None, writes_per_s: float | None
 ) -> tuple[float, float] | None:
-    """Return the median and the largest loss of a failover, at the user's rate if it is known."""
+    """Return the median and the largest loss of a failover, at the user's rate if it is known.
+
+    Chaos verifies only `WATCHED_SHARE` of its writes, so its counts are scaled up. Each task,
+    request or transaction of the user's rate counts as one write.
+    """
     if outcome is None or not outcome.lost_in_a_fault:
         return None
     scale = 1 / WATCHED_SHARE

@@ -648,7 +648,11 @@ def _why_other_application(run: RehearsalSummary, subject: Subject) -> Obstacle 
 
 
 def _is_own(run: RehearsalSummary, subject: Subject, *, is_named: bool) -> bool:
-    """Whether a rehearsal ran the application whose cost the memo states, if it states one."""
+    """Whether a rehearsal ran the application whose cost the memo states, if it states one.
+
+    It needs the sweep's locustfile, and its ``--app`` if there was one. If the user has named the
+    runs, the same ``--app`` is sufficient.
+    """
     measured = subject.application
     if measured is None:
         return True
