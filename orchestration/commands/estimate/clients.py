@@ -2,6 +2,14 @@
 
 No counter of the server has the commits that would wait. Transaction IDs also count savepoints, and
 its statistics also count transactions that only read. Flushes and samples miss commits instead.
+
+The samples divide the commits among the clients only approximately:
+
+- The rate of a single connection beside a busy pool can be a third too low.
+- A write is recognized by the statement's first keyword after any comments. The commits of
+  ``WITH``, ``CALL`` or a function outside a transaction block can be credited to another client.
+- If many transactions only read, savepoints can count as commits. This happens above about 200
+  commits/s (fewer on a busy server), or when several commits share each WAL flush.
 """
 
 from collections import defaultdict

@@ -6,6 +6,9 @@ position shows when its acknowledgment arrived.
 
 PostgreSQL's own lag value, such as ``flush_lag``, is more precise than polling, but misleading on
 its own. After a stall, one acknowledgment covers many commits, and the value is that of the newest.
+
+The waits exclude queues for locks and connections. ``tests/cluster/forecasts`` applies the memo
+under workloads that have such queues.
 """
 
 from __future__ import annotations
