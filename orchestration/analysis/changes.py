@@ -168,7 +168,10 @@ class Floor:
 
 @dataclass(frozen=True, slots=True)
 class Calibrated:
-    """How much the runs of one scenario vary on a machine."""
+    """How much the runs of one scenario vary on a machine.
+
+    The floor is at least 15 standard deviations after 5 runs, 7.5 after 10, and 5.9 after 20.
+    """
 
     deviation: float  # the standard deviation of the mean logarithms of these runs
     runs: int  # how many there were, at least `RUNS_NEEDED`

@@ -3,6 +3,28 @@
 An average of the trials' own percentiles is no percentile. If one trial in five has a stall that
 delays 20% of its requests, the p99 of all requests is within that stall, but the average of the
 five p99 is a fifth of it.
+
+The table shows how often an interval contained the long-run value, in 1,000 simulated sweeps with
+trials of 4 s at 260 requests/s. ``python -m tests.orchestration.findings.simulations`` computes it
+with fixed seeds::
+
+    Latencies                          Trials   Mean    p50    p95    p99
+    The default link delays at k=3          2    96%    96%    96%    97%
+                                            5    96%    95%    96%    94%
+                                           20    95%    95%    95%    95%
+    Lognormal, with a long tail             2    94%    97%    97%    96%
+                                            5    94%    95%    96%    95%
+                                           20    94%    93%    95%    95%
+    The difference between those two        5    95%    94%    94%    94%
+    Trials that differ by 10%               2    95%    94%    94%    90%
+                                            5    95%    96%    95%    93%
+                                           20    96%    96%    95%    93%
+    A stall of 1 s in every 30 s            2    30%    93%    59%    27%
+                                            5    55%    83%    55%    42%
+                                           20    93%    95%    90%    88%
+
+A percentile's interval never extends beyond the slowest request. The interval of p99 therefore
+covers less if trials differ by more than the requests within one trial do.
 """
 
 import math

@@ -1,4 +1,9 @@
-"""Predicts how long a write waits for its k-th acknowledgment, from link delays alone."""
+"""Predicts how long a write waits for its k-th acknowledgment, from link delays alone.
+
+With n independent delays that are uniform between a and b, the wait is the k-th smallest delay.
+Scaled to [0, 1], it has the distribution Beta(k, n - k + 1), so its mean is
+a + (b - a) * k / (n + 1). Links that differ, and FIFO links, have to be computed numerically.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""A statistic of all requests in the trials of one configuration, whether or not it is valid."""
+"""A statistic of all requests in the trials of one configuration, whether or not it is valid.
+
+A mean has Student's t interval over the trials, weighted by their requests, and a percentile has
+Woodruff's (`Pool.percentile`). An added latency has the interval of the jackknife, which leaves out
+one block at a time.
+"""
 
 from collections.abc import Sequence
 from functools import lru_cache

@@ -51,7 +51,11 @@ _OVERLOADS: Final = frozenset(
 
 
 def planned_pilot(request: SweepRequest, scenario: Scenario) -> Pilot | None:
-    """Return the pilot that a sweep begins with; None if its rate is fixed."""
+    """Return the pilot that a sweep begins with; None if its rate is fixed.
+
+    An ordinary locustfile has no default rate, and so no pilot. A resumed sweep keeps the rate that
+    its pilot chose.
+    """
     if request.rate_per_s is not None or scenario.rate_per_s is None:
         return None
     # A lower rate could make a cluster that has become slower meet its thresholds.

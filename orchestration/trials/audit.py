@@ -215,7 +215,10 @@ def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_miscount(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
-    """Whether the leader counted fewer writes than it acknowledged, or more than were sent."""
+    """Whether the leader counted fewer writes than it acknowledged, or more than were sent.
+
+    A user's own workload is not checked, because its requests may write any number of times.
+    """
     stored, written, sent = evidence.stored, evidence.written, evidence.sent
     if stored is None:
         return None

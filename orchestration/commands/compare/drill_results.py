@@ -13,7 +13,12 @@ A difference is *large* in three cases:
   the margin.
 
 It *repeats* if so many outages of one drill exceed all those of the other that two equal setups
-with independent outages would do so with a probability of at most `MAX_CHANCE`.
+with independent outages would do so with a probability of at most `MAX_CHANCE`. With three
+outages per drill, all three must show it.
+
+The application's metrics are its longest downtime, and its mean number of failed requests per
+outage. If its downtime is a range whose ends give different verdicts, the verdict is ``unclear``.
+A comparison also does not pass if that range `Metric.may_be_longer` in NEW.
 """
 
 import math

@@ -120,6 +120,16 @@ def compare(
 
 
 def judge(base: FaultResult, new: FaultResult, margin: Margin) -> Verdict:
+    """Return the verdict on one fault. A failure that only NEW had comes first.
+
+    The verdict is ``unknown`` if a rehearsal has no result, or if their counts of lost or
+    duplicated writes cannot be compared. It is ``unclear`` in these cases:
+
+    - The downtime rose by more than ``--margin`` plus 2 s.
+    - The number of lost or duplicated writes rose by more than ``--margin`` plus 2.
+    - Reads continued in BASE, but NEW did not show whether they continue.
+    - Only NEW kept connections to an old server.
+    """
     if _has_new_failure(new, base):
         return "worse"
     if base.is_undecided or new.is_undecided or _has_incomparable_writes(base, new):

@@ -132,7 +132,14 @@ NO_CUSTOM_WORKLOAD: Final = {"workload_file": "", "workload_options": "", "host"
 
 
 def suite(run: Run, summary: Summary) -> Suite:
-    """Return a test case for each configuration and each threshold."""
+    """Return a test case for each configuration and each threshold.
+
+    The case of a k is a failure if the replicas differ, if its status is ``saturated``, or if more
+    than 1% of its requests failed. It is an error if its status is not ``ok`` for another reason,
+    if a replica could not be checked, or if the sweep has no valid result. See also `_unmeasured`.
+
+    The case of a threshold is a failure if it is breached, and an error if it is inconclusive.
+    """
     is_attached = wording.is_attached(run.manifest)
     target = {"leader_url": run.manifest.leader_url} if is_attached else {}
     return Suite(

@@ -6,6 +6,9 @@ repeats could not remove them.
 
 The database's own behavior is a result, however bad, and is never measured again: repeating slow
 trials until one is fast would bias the results in its favor.
+
+If a follower is missing, each k that the others cannot meet is skipped. The sweep can still stop if
+a follower fails while k is being changed, or while the current k of an existing cluster needs it.
 """
 
 from __future__ import annotations

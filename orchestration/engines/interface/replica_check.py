@@ -1,4 +1,20 @@
-"""The replica check: compares the data of each follower with the leader's, for any engine."""
+"""The replica check: compares the data of each follower with the leader's, for any engine.
+
+A follower has one of four results:
+
+- ``match``.
+- ``error`` with the cause ``behind``: it stopped catching up, or its replication has stopped. Its
+  keys are named if any differ.
+- ``error`` with the cause ``unreachable``. That includes a follower of the built-in store that has
+  every write, but no connection to its leader.
+- ``mismatch``: it differs although it has caught up. Its keys are named, and their count is exact.
+
+Of these, only a mismatch invalidates the trial's latency. An ``error`` without a cause means that
+the leader's data could not be compared, for example because it has uncommitted writes.
+
+If the leader knows a follower by another name than its ``--follower`` URL, the log positions decide
+only whether differing keys count as behind.
+"""
 
 import math
 import time

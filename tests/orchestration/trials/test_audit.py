@@ -152,7 +152,7 @@ def test_a_stall_or_an_error_of_the_store_stays_ok(changes):
     ],
 )
 def test_a_limit_is_allowed_and_exceeding_it_is_reported(at_the_limit, beyond, reason):
-    """The limits of docs/reference/measurement.md, each from both sides."""
+    """The limits of `audit` and `delivery`, each from both sides."""
     assert audit(replace(GOOD, **at_the_limit)) == ("ok", None)
     stamp, actual_reason = audit(replace(GOOD, **beyond))
     assert stamp != "ok"
