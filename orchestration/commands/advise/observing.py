@@ -150,9 +150,8 @@ def of_own_rehearsal(run: RehearsalSummary, *, can_show_no_loss: bool) -> Iterat
 def of_drill(drill: Drill) -> Iterator[Observation]:
     """Each outage counts for the k that was in effect when it began.
 
-    The exception is a k that the server had lowered by itself, as MySQL does after its timeout. An
-    inconclusive drill, or an outage whose k could not be read, can count against a k, but never
-    for it.
+    `Drill.outages` has the exception. An inconclusive drill, or an outage whose k could not be
+    read, can count against a k, but never for it.
     """
     k = protection.initial_quorum(drill.manifest)
     outages: dict[tuple[int | None, bool], list[OutageResult]] = {(k, k is not None): []}
