@@ -83,6 +83,7 @@ def measure_scenes(scratch):
         manifest.write_text(text, "utf-8")
         keep(latest, EXAMPLE / name)
     shutil.copyfile(latest / REQUEST_LOG, EXAMPLE / "drill" / REQUEST_LOG)
+    keep(example_scenes.estimate_pgbench(scratch), EXAMPLE / "estimate")
     application_guide.store(example_scenes.follow_application_guide(scratch))
     example_scenes.capture_live_page(scratch, LINKS)
 
@@ -104,6 +105,7 @@ def draw():
         "reports/example/default",
         "reports/example/lab",
         "reports/example/saturate",
+        "reports/example/estimate",
         "reports/example/shop",
         "reports/example/shop-saturate",
         "reports/example/drill",
@@ -198,6 +200,7 @@ PARTS = {
     GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),
     GUIDES / "application.md": with_shop,
     GUIDES / "drills.md": partial(with_run, EXAMPLE / "drill"),
+    GUIDES / "estimate.md": partial(with_run, EXAMPLE / "estimate", columns=100),
     GUIDES / "network.md": with_prediction,
 }
 

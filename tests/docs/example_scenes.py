@@ -1,10 +1,12 @@
 """The examples that run on PostgreSQL, and the live page."""
 
+import json
 import os
 import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
+from pathlib import Path
 
 import httpx
 from playwright.sync_api import sync_playwright
@@ -27,6 +29,24 @@ CLICK_INTERVAL_MS = 6_000
 
 def saturate_pgbench(scratch):
     subprocess.run(["bash", "-c", script_of("throughput", "A database")], cwd=scratch, check=True)
+
+
+def estimate_pgbench(scratch):
+    """Estimate the cost on an asynchronous cluster, while pgbench commits 100 times per second."""
+    tool = Tool(scratch)
+    up = tool.command("up", "--engine=postgres", "--ack=fsync", "--delay=10,40", "--k=0", "--json")
+    cluster = json.loads(subprocess.check_output(up, env=tool.environment))
+    url, password = cluster["leader_url"], Path(cluster["password_file"]).read_text().strip()
+    variables = tool.environment | {"PGPASSWORD": password}
+    try:
+        subprocess.run(["pgbench", "--initialize", url], env=variables, check=True)
+        load = ["pgbench", "--builtin=simple-update", "--client=4", "--rate=100", "--time=70", url]
+        with subprocess.Popen(load, env=variables):
+            subprocess.run(tool.command("estimate", url), cwd=scratch, env=variables, check=True)
+    finally:
+        subprocess.run(tool.command("down"), env=tool.environment, check=True)
+    (run,) = scratch.glob("reports/estimate/2*")
+    return run
 
 
 def sweep_shop(scratch):
