@@ -47,10 +47,15 @@ if TYPE_CHECKING:
 # Stale reads are only counted, since these guarantees allow them.
 #
 # A client's read follows its previous operation, even if it starts at the instant when that one
-# ends. A compare-and-set with an unknown outcome counts as a plain write.
+# ends. A write is newer than every version that was acknowledged or read before it began, unless
+# positions say otherwise. After appends, only the last text in a value determines its age.
+#
+# A successful compare-and-set counts as a read of the expected value, which can be stale, and then
+# a write. A compare-and-set with an unknown outcome counts as a plain write.
 #
 # Comparing two operations at a time gives the counts, and explains most violations. If it finds
-# none, a search decides whether one order of the writes satisfies all processes.
+# none, a search decides whether one order of the writes satisfies all processes. The counts are
+# lower bounds, because they omit the cases that only a longer chain of operations shows.
 
 
 class SessionFindings(NamedTuple):

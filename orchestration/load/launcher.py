@@ -2,6 +2,7 @@
 
 Usage: ``python -m orchestration.load.launcher OPTIONS [-- USER_OPTIONS]``. OPTIONS are those of
 Locust and of `LoadPlan`, each as ``--name=value``. `trials/inspection.py` uses it to check a file.
+The locustfile sees USER_OPTIONS, the words of ``--locust-options``, in `sys.argv` on import.
 """
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.

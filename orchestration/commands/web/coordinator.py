@@ -172,7 +172,10 @@ class PageCoordinator:
         self._report_quorum(k, age_s=time.monotonic() - requested_s)
 
     def _compare(self) -> None:
-        """Compare the replicas. They differ while writes are on their way, so the load pauses."""
+        """Compare the replicas. They differ while writes are on their way, so the load pauses.
+
+        Other clicks wait for the check, which can take 20 s if a follower has failed.
+        """
         offered = self._model.offered
         if offered.is_on:
             self._steer(Offered())

@@ -38,7 +38,11 @@ OVERLOAD_S, OVERLOAD_MARGIN_MS = 3, 20.0
 
 
 class Rank(IntEnum):
-    """Which marks of the charts get a label first; `cluster.js` and `plot.js` know the values."""
+    """Which marks of the charts get a label first; `cluster.js` and `plot.js` know the values.
+
+    Each event is a vertical line in both charts. The latency chart labels changes of k and of the
+    link delays, and the other chart labels the remaining events.
+    """
 
     OBSERVED = 0
     REQUESTED = 1

@@ -2,6 +2,13 @@
 
 Locust acts on the reserved options as Quorumeter has passed them. The file gets a copy, which it
 can read and change without effect. It can end the load early, but cannot start or resize it.
+
+This also holds for options that the file sets with `load_dotenv()`, `set_defaults` or
+`parsed_options`. `runner.start()`, `runner.start_shape()` and `environment.stop_timeout` have no
+effect. A `LoadTestShape` only selects user classes, if its stages list them by `get_run_time()`.
+
+The file's `parsed_options.run_time` covers the warm-up, the duration, the last requests and any
+head start, but not slow logins. It is None if the load has no set duration, as in a drill.
 """
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.

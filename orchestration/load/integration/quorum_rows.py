@@ -4,7 +4,9 @@ A test with one k keeps the plain names, such as "GET /stock". At the first chan
 become "GET /stock (k=1)". From then on, a request counts for the k at which it started: a write
 that was blocked at k=5 until k was lowered says nothing about the lower k.
 
-Only the web UI changes k during a test. A headless run never sets one here.
+Only the web UI changes k during a test. A headless run never sets one here. Locust itself knows
+only the changes in its form. ``quorumeter web`` polls the cluster, and so also reports a change by
+another program or by a failover, within about a second.
 """
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
