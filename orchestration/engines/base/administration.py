@@ -1,4 +1,18 @@
-"""The `Administration` of any cluster, built on its capabilities."""
+"""The `Administration` of any cluster, built on its capabilities.
+
+A failover uses the k that was in force when the leader stopped, even if a user or a run had changed
+it. While the leader is down, that k comes from:
+
+- Built-in store: the other nodes.
+- PostgreSQL: the primary's log, which records each change of ``synchronous_standby_names``.
+- MySQL and MariaDB: ``quorumeter node``, which reads k just before it kills or freezes the primary.
+  After any other failure, k is unknown.
+- Valkey and Redis: the k that Quorumeter's clients use. Other clients may have waited for fewer.
+
+If k is unknown, the last known k decides whether ``--force`` is needed, and the result says that
+acknowledged writes may have been lost. That does not change the exit code. The command exits with
+code 2 if fewer than k followers are left, or if the old leader of a switchover cannot be restarted.
+"""
 
 import time
 from collections.abc import Callable, Sequence

@@ -8,6 +8,19 @@ a later run can finish.
 
 If the engine has a `RecordStore`, the record is in the cluster. The local journal's copy is then
 never used to restore a setting, because it is stale after a repair from another machine.
+
+The next run cleans up after a killed one, except in these cases, where it stops and prints what
+is left:
+
+- The engine has no `RecordStore`, and the run has another URL or state folder.
+- The record was removed from the cluster, but the local journal still has its copy.
+- The cluster cannot be measured, for example because no replica is connected.
+- The user's own command changed k, and the server does not show the original k.
+- After a failover, the former leader is unreachable, or no address names it.
+- On PostgreSQL, the record is in another database, or the role may not drop the schema.
+
+A run that loses its claim while it is suspended stops without changing a setting. If someone else
+changes k, the new value is kept: a sweep or ``saturate`` stops, and ``web`` stops setting k.
 """
 
 import os

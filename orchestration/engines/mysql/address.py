@@ -2,6 +2,15 @@
 
 The load generator gets a URL that names everything by itself. It reads no option file, which
 would also affect its connections to local clusters.
+
+The group [client] supplies the user, password, host, port, socket and TLS options that the URL
+omits. Other groups, ``!include`` lines, backslash escapes and ~/.mylogin.cnf are not interpreted.
+
+- If the URL names a host or a socket, the file's host, port and socket are not used.
+- The file's password is used only if no other is given, and the file names no different user.
+- Without a user name, the login is `USER`, or through a socket the operating system's user.
+- Only a mode or useSSL=false in the URL weakens the file's TLS mode.
+- Unsupported TLS options in the file, such as ssl-crl, are ignored unless the mode requires TLS.
 """
 
 import configparser

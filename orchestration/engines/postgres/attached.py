@@ -491,7 +491,12 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         self._has_local_commits = is_local
 
     def _value_for(self, k: int, owners: str) -> str:
-        """Keep the owner's value if possible. If other k are compared, all get the same list."""
+        """Keep the owner's value if possible. If other k are compared, all get the same list.
+
+        The owner's list is replaced for any k but 0 and the current one, for a load that does not
+        use `load_url`, with ``--replica`` or ``--set``, and if it matches a receiver that does not
+        count.
+        """
         if self.context.follows_load_url:
             is_customized = bool(self.spec.settings or self.location.replica_names)
             listed = [r.name for r in self.receivers() if is_listed(r.name, owners)]

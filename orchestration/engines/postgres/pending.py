@@ -109,7 +109,11 @@ def are_files_visible(ask: Ask) -> bool:
 
 
 def pending_edits(ask: Ask) -> list[str]:
-    """Return the names of the edited settings and files, as far as the role may see them."""
+    """Return the names of the edited settings and files, as far as the role may see them.
+
+    This misses a setting that the role, the database or the URL overrides, a new value of a custom
+    setting, and a replaced TLS certificate.
+    """
     if not are_files_visible(ask):
         return []
     settings = [

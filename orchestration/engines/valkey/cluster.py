@@ -7,6 +7,7 @@ The primary keeps the write even if too few have it.
 A replica of Valkey 9.0.3 or 9.1.0 does not set TCP_NODELAY on its connection to the primary, so
 Nagle's algorithm can hold its acknowledgment until the next write arrives. At a steady 30 writes/s,
 but not at 10/s, the median latency of WAIT then equals the interval between writes.
+Redis 7.0 sets the option.
 """
 
 from __future__ import annotations

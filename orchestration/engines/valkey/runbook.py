@@ -100,7 +100,10 @@ def _seen(policy: Policy, name: str) -> list[str]:
 
 
 def _lacks_append_only_file(policy: Policy) -> bool:
-    """At k=0, the user accepts data loss, and would not want each write to wait for the disk."""
+    """At k=0, the user accepts data loss, and would not want each write to wait for the disk.
+
+    On an existing cluster, the file is known to be off only if the user may run INFO.
+    """
     if not policy.k:
         return False
     if policy.is_existing:
