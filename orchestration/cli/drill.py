@@ -214,7 +214,7 @@ def _check_mode(url: str | None, *, has_app: bool) -> None:
         )
     elif misplaced := [given[name] for name in _NEED_URL if name in given]:
         raise UsageError(
-            f"A rehearsal causes its own faults on a local cluster. Omit {series(misplaced)}."
+            f"A rehearsal injects its own faults on a local cluster. Omit {series(misplaced)}."
         )
 
 

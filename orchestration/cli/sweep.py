@@ -159,7 +159,8 @@ LOAD_GENERATOR = (
                 "--strict",
                 "is_strict",
                 is_flag=True,
-                help="Exit with code 2 if any configuration has a status other than ok.",
+                help="Exit with code 2 if any configuration has a status other than ok, or a "
+                "threshold applies to a marked value.",
             ),
         ),
         "Load generator": LOAD_GENERATOR,

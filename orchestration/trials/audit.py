@@ -285,7 +285,7 @@ def _find_users(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _is_loop_blocked(evidence: Evidence) -> bool:
-    """Whether plain users held up the event loop for longer than a lack of CPU time explains."""
+    """Whether an ordinary locustfile held up the event loop longer than a lack of CPU explains."""
     machine = evidence.machine
     shares = (
         evidence.generator_cpu_share,

@@ -71,7 +71,7 @@ def unmeasured_lag_ms(row: TrialRow) -> float:
     """
     if row.rate:
         return 0.0
-    # Plain users pause by design, but wake up as late as they read their responses.
+    # An ordinary locustfile's users pause by design, but wake up as late as they read responses.
     return row.pause_ms or row.receive_delay_ms.mean or 0.0
 
 

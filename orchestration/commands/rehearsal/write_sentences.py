@@ -29,8 +29,8 @@ _OBSTACLES: Final[Mapping[Obstacle, Caution]] = {
 }
 _NO_COMMIT: Final = Caution(
     "one of its commits could not be interrupted",
-    "Each interrupted commit occupies a user and a connection, so raise `--users` and the "
-    "application's background workers, or name a stored value in fewer requests.",
+    "Each interrupted commit occupies a user and a connection, so raise `--users` and the number "
+    "of requests that the application can serve at once, or name a stored value in fewer requests.",
 )
 _NO_QUORUM: Final = Caution("with k=0 a commit need not survive the crash", "Use `--k 1` for that.")
 
