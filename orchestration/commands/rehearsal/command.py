@@ -91,9 +91,9 @@ def rehearse(
 def _describe(plan: RehearsalPlan, spec: ClusterSpec) -> str:
     followers = count(spec.followers, find(spec.engine).follower_noun)
     return (
-        f"This rehearsal injects {series(plan.faults)} for {exact(plan.fault_s)} s. Each fault gets "
-        f"a new local cluster of {spec.engine} with {followers} and k={plan.k}, and a new start of "
-        f"the application, which has {exact(plan.timeout_s)} s to recover."
+        f"This rehearsal injects {series(plan.faults)} for {exact(plan.fault_s)} s. Each fault "
+        f"gets a new local cluster of {spec.engine} with {followers} and k={plan.k}, and a new "
+        f"start of the application, which has {exact(plan.timeout_s)} s to recover."
     )
 
 
