@@ -16,20 +16,10 @@ import pytest
 
 from orchestration.runner import custom
 from tests.compat import plans
+from tests.compat.released import VERSIONS
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
-VERSIONS = [
-    "b25db94",
-    "7f12491",
-    "af77791e",
-    "31069aee",
-    "d3518381",
-    "28a35b7f",
-    "f8e61800",
-    "e9b54c1c",
-    "9aa7a834",
-]
 
 
 class Change(NamedTuple):

@@ -25,7 +25,7 @@ from orchestration.errors import ClusterError
 from orchestration.load.contract.results import read_trial
 from orchestration.runner import benchmark
 from tests.compat import fake_pymongo, released_engine
-from tests.compat.test_defaults import VERSIONS
+from tests.compat.released import VERSIONS
 from tests.orchestration.clusters import described
 from tests.orchestration.commands.sweep.external_engines import swept, write_by
 from tests.orchestration.load import conftest

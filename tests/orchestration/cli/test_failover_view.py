@@ -367,7 +367,7 @@ def test_watch_says_once_why_it_does_not_promote(monkeypatch, capsys):
     """And what to do, where nobody but one node is seen."""
     watch(monkeypatch, outside(2, foreseen=too_few(1)), *published(2))
     told = capsys.readouterr().out
-    assert told.count("No leader is available. Cannot fail over safely: too few voting") == 1
+    assert told.count("No leader is available. Cannot fail over safely: too few electors") == 1
     assert "--node" in told
 
 

@@ -47,7 +47,7 @@ def test_class_that_plain_locust_would_run_less_often_is_named(tmp_path, buyers_
     }
     *_, document = reported(tmp_path, simulated_custom.sweep(rate=100.0, users=None, tasks=tasks))
     text = warnings_in(document)
-    assert ("In plain Locust" in text) == is_named
+    assert ("In Locust itself" in text) == is_named
     assert ("Buyer ran 40% of the tasks. In Locust itself, it would run 10%" in text) == is_named
 
 

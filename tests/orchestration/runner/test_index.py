@@ -161,6 +161,6 @@ def test_folder_name_stays_text_and_its_link_works(root, capsys, name):
     assert one_line(name) in capsys.readouterr().out
     page = (root / "index.html").read_text("utf-8")
     links = re.findall('<a href="(.*?)">', page)
-    assert len(links) == 9
+    assert len(links) == len(list((root / name).rglob("report.html")))
     assert all((root / unquote(link)).is_file() for link in links)
     assert not re.search("<b>c|\x1b", page)

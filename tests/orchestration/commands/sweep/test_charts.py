@@ -162,7 +162,7 @@ def test_the_mean_is_the_strongest_line_and_has_its_values(make_run):
 def test_a_finding_about_the_median_has_its_line_and_its_reason():
     figure = document_of(ANSWERS / "pause").chart.draw()
     assert "median" in {text.get_text() for text in figure.axes[0].texts}
-    assert "because of a pause" in text_named(figure, "subtitle").replace("\n", " ")
+    assert "the slowest request took 340 ms" in text_named(figure, "subtitle").replace("\n", " ")
 
 
 def test_chart_counts_the_failed_requests_that_it_does_not_include(make_run):
