@@ -100,7 +100,7 @@ class Launch:
         # What the file prints must not get between the messages for the live page.
         sys.stdout = sys.stderr
         # A file may read its own options on import.
-        sys.argv = ["locust", *self._user_options, *self._options]
+        sys.argv = self._command_line(self._user_options)
         try:
             users, _, tasks, shape = self._import(locustfiles, path)
             kind = _kind_of_file(users.values(), path)
@@ -145,7 +145,12 @@ class Launch:
         locust.events.init_command_line_parser.add_listener(self._config_files.apply_to)
         Control(self._options).install()
         file_settings.check_arguments(self._user_options)
-        sys.argv = ["locust", *words, *self._options]  # of two values, the later one applies
+        sys.argv = self._command_line(words)
+
+    def _command_line(self, words: Sequence[str]) -> list[str]:
+        """Put our options last, because the later of two values applies. "--" ends all options."""
+        end = words.index("--") if "--" in words else len(words)
+        return ["locust", *words[:end], *self._options, *words[end:]]
 
     def _inspect(
         self, kind: Kind, users: UserClasses, shape: object, files: list[str], path: Path

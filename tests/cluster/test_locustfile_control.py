@@ -90,6 +90,14 @@ own, sys.argv[1:] = parser.parse_known_args()
     assert set(application.requests) == {"/write/long"}
 
 
+def test_two_hyphens_end_the_users_options(write, run, application):
+    source = PLAIN_BUYER + "Buyer.buy = tag('buy')(Buyer.buy)\n"
+    path = write("from locust import tag\n" + source + "class Other(Buyer): host = 'unused'")
+    result = run(path, "--tags", "buy", "--", "Buyer")
+    assert not result.ended_early
+    assert set(application.requests) == {"/"}
+
+
 def test_file_sees_the_profile(write, run, application):
     run(write(BUYER.replace("PATH", 'f"/{self.environment.profile}"')), "--profile", "sale")
     assert set(application.requests) == {"/sale"}
