@@ -42,6 +42,8 @@ def test_database_has_only_what_the_script_names(engine, script, tables, require
 
 OWN_KV = "CREATE TABLE IF NOT EXISTS kv (id int);\n"
 OWN_PATH = "CREATE SCHEMA s CREATE TABLE kv (id int); ALTER {} SET search_path = s;"
+NEW_SESSION = "CREATE SCHEMA s; ALTER DATABASE postgres SET search_path = s;\n\\connect postgres\n"
+RELOAD = "SELECT pg_reload_conf();"
 PUT_OWN = "INSERT INTO kv (id) VALUES (1);"
 PUT_OURS = "INSERT INTO kv VALUES ('a', 'b');"
 
@@ -61,6 +63,8 @@ PUT_OURS = "INSERT INTO kv VALUES ('a', 'b');"
         ),
         ("postgres", "sql", OWN_PATH.format("DATABASE postgres"), PUT_OWN, ["quorumeter.kv"]),
         ("postgres", "sql", OWN_PATH.format("ROLE quorumeter"), PUT_OWN, ["quorumeter.kv"]),
+        ("postgres", "sql", OWN_PATH.format("SYSTEM") + RELOAD, PUT_OWN, ["quorumeter.kv"]),
+        ("postgres", "sql", NEW_SESSION + OWN_KV, PUT_OWN, ["quorumeter.kv"]),
         (
             "postgres",
             "key-value",
