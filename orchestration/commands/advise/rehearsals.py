@@ -11,7 +11,9 @@ from msgspec.structs import replace
 from orchestration.commands.advise.summary import RehearsedFault, UnpassedRehearsal
 from orchestration.commands.rehearsal import write_sentences
 from orchestration.commands.rehearsal.records import CheckedWrites
+from orchestration.commands.rehearsal.results import judge_limit
 from orchestration.commands.rehearsal.summary import FaultResult, RehearsalSummary
+from orchestration.config import requirements
 from orchestration.config.thresholds import ThresholdStatus
 from orchestration.report.markup import code, literal
 from orchestration.text import count, exact, seconds, series
@@ -79,19 +81,27 @@ def _is_inconclusive(result: FaultResult) -> bool:
 def limits_tested(results: Sequence[FaultResult]) -> dict[str, ThresholdStatus]:
     """Return the result of each limit. It has passed only if it did so in every fault.
 
-    A fault that an interrupted rehearsal did not reach counts unless another has tested it.
+    A fault that was rehearsed without one of the limits is judged by what it measured. A fault that
+    an interrupted rehearsal did not reach counts unless another has tested it.
     """
     tested = [result for result in results if result.outcome != "not-tested"]
     tested += [result for result in results if all(result.fault != each.fault for each in tested)]
-    by_fault = [{test.text: test.result for test in result.requirements} for result in tested]
     outcomes: dict[str, ThresholdStatus] = {}
-    for text in (text for tests in by_fault for text in tests):
-        found = {tests.get(text) for tests in by_fault}
+    for text in dict.fromkeys(test.text for result in tested for test in result.requirements):
+        found = {_outcome_of(text, result) for result in tested}
         if "breached" in found:
             outcomes[text] = "breached"
         else:
             outcomes[text] = "passed" if found == {"passed"} else "unknown"
     return outcomes
+
+
+def _outcome_of(limit: str, result: FaultResult) -> ThresholdStatus:
+    for test in result.requirements:
+        if test.text == limit:
+            return test.result
+    (requirement,) = requirements.parse([limit], "A rehearsal's requirement")
+    return judge_limit(requirement, result).result
 
 
 def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:

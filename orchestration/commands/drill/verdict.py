@@ -43,7 +43,7 @@ def judge(summary: DrillSummary, plan: DrillPlan) -> None:
     # A loss outside these failovers may come from one that the drill did not see.
     if losses and summary.is_verified and sum(losses) == summary.lost:
         summary.losing_share_at_most = greatest_share(summary.losing_failovers, len(losses))
-    tests = [_test(requirement, summary) for requirement in dict.fromkeys(plan.requirements)]
+    tests = [judge_limit(requirement, summary) for requirement in dict.fromkeys(plan.requirements)]
     summary.requirements = tests
     summary.result = worst(test.result for test in tests)
     summary.doubts = [describe_doubt(doubt, summary) for doubt in find_doubts(summary, plan)]
@@ -102,7 +102,7 @@ def _measure(quantity: str, summary: DrillSummary) -> _Measurement | None:
     return _reads(quantity, summary.reader)
 
 
-def _test(requirement: Threshold, summary: DrillSummary) -> RequirementResult:
+def judge_limit(requirement: Threshold, summary: DrillSummary) -> RequirementResult:
     measured = _measure(requirement.quantity, summary)
     if measured is None:
         return RequirementResult(text=requirement.text, quantity=requirement.quantity)

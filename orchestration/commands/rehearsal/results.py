@@ -15,14 +15,20 @@ from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval, Result, compare_with_limit, worst
 from orchestration.commands.drill import results as drill_results
+from orchestration.commands.drill import verdict as drill_verdict
 from orchestration.commands.drill.baseline import MIN_GAP_NS
 from orchestration.commands.drill.kinds import is_read, is_write, without_ids
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round, rounded_s
 from orchestration.commands.drill.recovery import is_inside
 from orchestration.commands.drill.series import LEAD_NS, is_hanging
-from orchestration.commands.drill.summary import DrillSummary, RequirementResult
+from orchestration.commands.drill.summary import RequirementResult
 from orchestration.commands.rehearsal import records, writes
-from orchestration.commands.rehearsal.records import Connections, FaultRecord, RehearsalRun
+from orchestration.commands.rehearsal.records import (
+    Connections,
+    FaultRecord,
+    RehearsalPlan,
+    RehearsalRun,
+)
 from orchestration.commands.rehearsal.sentences import headline
 from orchestration.commands.rehearsal.summary import (
     Diagnosis,
@@ -133,7 +139,7 @@ def fault_result(run: RehearsalRun, fault: Fault) -> FaultResult:
         result = replace(result, app_downtime_s=drill.application.downtime_s)
     return replace(
         result,
-        requirements=[*_tests(result, drill, run.manifest.plan.requirements)],
+        requirements=[judge_limit(limit, result) for limit in _in_order(run.manifest.plan)],
         diagnosis=_diagnose(result, record.connections),
     )
 
@@ -221,18 +227,22 @@ def _outcome(result: FaultResult) -> Outcome:
     return "inconclusive" if result.doubts else "recovered"
 
 
-def _tests(
-    result: FaultResult, drill: DrillSummary, requirements: Iterable[Threshold]
-) -> Iterator[RequirementResult]:
-    for test in drill.requirements:
-        is_about_responses = test.quantity in {"app_downtime", "app_errors"}
-        if is_about_responses and test.result == "passed" and result.outcome != "recovered":
-            yield replace(test, result="unknown", at_most=None, is_lower_bound=True)
-        else:
-            yield test
-    for requirement in dict.fromkeys(requirements):
-        if requirement.quantity in WRITE_QUANTITIES:
-            yield _test_writes(result, requirement)
+def _in_order(plan: RehearsalPlan) -> list[Threshold]:
+    """Return each requirement once, with those on the application's writes last."""
+    requirements = dict.fromkeys(plan.requirements)
+    return sorted(requirements, key=lambda limit: limit.quantity in WRITE_QUANTITIES)
+
+
+def judge_limit(requirement: Threshold, result: FaultResult) -> RequirementResult:
+    if requirement.quantity in WRITE_QUANTITIES:
+        return _test_writes(result, requirement)
+    if result.drill is None:
+        return RequirementResult(text=requirement.text, quantity=requirement.quantity)
+    test = drill_verdict.judge_limit(requirement, result.drill)
+    is_about_responses = test.quantity in {"app_downtime", "app_errors"}
+    if is_about_responses and test.result == "passed" and result.outcome != "recovered":
+        return replace(test, result="unknown", at_most=None, is_lower_bound=True)
+    return test
 
 
 def _test_writes(result: FaultResult, requirement: Threshold) -> RequirementResult:

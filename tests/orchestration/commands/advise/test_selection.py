@@ -19,15 +19,18 @@ from msgspec.structs import replace
 from orchestration.cli.main import run
 from orchestration.commands.advise.command import _with_limits
 from orchestration.commands.advise.decision import Cause, decide
+from orchestration.commands.advise.rehearsals import limits_tested
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import select
 from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.advise.tables import tables
+from orchestration.commands.rehearsal import results as rehearsal_results
 from orchestration.commands.rehearsal.summary import FaultResult
 from orchestration.config.request import SweepRequest
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.runs.records import read_run
+from tests.docs import application_guide
 from tests.orchestration.commands.advise.folders import Reports
 from tests.orchestration.commands.advise.local_runs import write_losses
 from tests.orchestration.commands.advise.rehearsed import (
@@ -233,6 +236,17 @@ def test_limit_that_one_fault_has_not_tested_is_undecided(crash):
     faults = [[crash], [other, RESULTS["breached"]]] if crash is CRASH else [[other, crash]]
     runs = [rehearsal_of(n, each, shop().manifest.custom) for n, each in enumerate(faults)]
     assert decide(advice_with_limit(runs)[0]).cause is Cause.UNDECIDED_IN_REHEARSAL
+
+
+@pytest.mark.parametrize(("limit", "outcome"), [("rto<1m", "passed"), ("downtime<1s", "breached")])
+def test_fault_that_ran_without_a_limit_is_judged_by_what_it_measured(limit, outcome):
+    with application_guide.in_shop():
+        folder = sorted(Path("reports/rehearsal").iterdir())[1]
+        (crash,) = rehearsal_results.read(folder).faults
+    assert not crash.requirements
+    passed = replace(BREACHED, text=limit, quantity="downtime", result="passed")
+    other = replace(CRASH, fault="one-standby", requirements=[passed])
+    assert limits_tested([crash, other]) == {limit: outcome}
 
 
 def test_application_that_never_recovered_does_not_meet_the_requirements():
