@@ -598,11 +598,19 @@ def _bad_news(outcome: QuorumOutcome) -> tuple[bool, ...]:
 
 
 def _choose_rehearsals(runs: _Runs, subject: Subject) -> None:
-    """Use the results that still stand, if the sweep or a drill had the same locustfile."""
+    """Use the results that still stand, if the sweep or a drill had the same locustfile.
+
+    A fix can change ``--app``, so the memo's own application also repeats a run of another command.
+    """
     rehearsals = runs.of(subject.engine, RehearsalSummary)
     newer: list[RehearsalSummary] = []
     for path, run in rehearsals.items():
-        standing = replace(run, faults=_standing_results(run, newer))
+        repeats = [
+            other
+            for other in newer
+            if other.app == run.app or _is_own(other, subject, is_named=runs.is_named)
+        ]
+        standing = replace(run, faults=_standing_results(run, repeats))
         newer.append(run)
         subject.standing_rehearsals.append(standing)
         obstacle = _why_other_application(run, subject)
@@ -622,14 +630,14 @@ def _has_results(run: RehearsalSummary) -> bool:
 def _standing_results(
     run: RehearsalSummary, newer: Sequence[RehearsalSummary]
 ) -> list[FaultResult]:
-    """Only a pass of the same fault, k, locustfile and ``--app`` ends a failure.
+    """Only a pass of the same fault, k and locustfile ends a failure.
 
     An inconclusive result replaces no other, and nothing replaces the database's loss of a write.
     """
     repeats = [
         result
         for other in newer
-        if (other.k, other.app) == (run.k, run.app) and _is_same_file(other.workload, run.workload)
+        if other.k == run.k and _is_same_file(other.workload, run.workload)
         for result in other.faults
     ]
     return [

@@ -249,6 +249,22 @@ def test_fault_that_ran_without_a_limit_is_judged_by_what_it_measured(limit, out
     assert limits_tested([crash, other]) == {limit: outcome}
 
 
+@pytest.mark.parametrize(
+    ("swept", "passed", "is_replaced"),
+    [("./fixed", "./fixed", True), ("", "./fixed", True), ("./shop", "./fixed", False)],
+)
+def test_fix_that_changes_the_command_ends_a_failure_if_the_memo_is_about_it(
+    reports, swept, passed, is_replaced
+):
+    sweep = read_run(reports.root / reports.sweep(SHOP | {"app": swept}, url=""))
+    failure = rehearsal_of(1, [STUCK], sweep.manifest.custom)
+    repeat = replace(rehearsal_of(0, [CRASH], sweep.manifest.custom), app=passed)
+    runs = {Path("repeat"): repeat, Path("failure"): failure, Path("sweep"): sweep}
+    (subject,), _ = select(runs, is_named=False)
+    standing = [result for each in subject.standing_rehearsals for result in each.faults]
+    assert (STUCK not in standing) == is_replaced
+
+
 def test_application_that_never_recovered_does_not_meet_the_requirements():
     advice, _ = advice_with_limit([rehearsal_of(0, [RESULTS["stuck"]], shop().manifest.custom)])
     assert decide(advice).cause is Cause.UNDECIDED_IN_REHEARSAL
