@@ -276,7 +276,7 @@ class Exporter(HttpUser):
         self.client.get("/slow")
 """
     result, _, _ = sweep(source, "--rate=30", "-t3", "--warmup=1", "--users=100")
-    assert re.search(r"Exporter ran \d+% of the tasks\. In plain", " ".join(result.stdout.split()))
+    assert re.search(r"Exporter ran \d+% of the tasks\. In Locust", " ".join(result.stdout.split()))
 
 
 def test_ten_users_log_in_at_once_and_a_login_that_never_ends_is_an_error(run, server):
