@@ -204,7 +204,8 @@ def _rehearsed(found: FailoverAnswer, results: Sequence[FaultResult]) -> Iterato
     if found.checked_writes:
         yield f"Checked writes: {rehearsals.writes_in_words(results)}."
     limits = rehearsals.limits_tested(results)
-    if met := [code(text) for text, result in limits.items() if result == "passed"]:
+    met = [code(text) for text in limits if all(rehearsals.meets(each, text) for each in results)]
+    if met:
         yield f"It met {series(met)} there."
     apps = [each.drill.application for each in results if each.drill and not found.failed]
     for caution in rarely_confirmed(kind for app in apps if app for kind in app.kinds):

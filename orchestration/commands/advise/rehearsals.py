@@ -63,8 +63,15 @@ def _failures(result: FaultResult, k: int) -> set[str]:
 
 
 def replaces(newer: FaultResult, older: FaultResult, k: int) -> bool:
-    """A pass replaces any result. A failure replaces one only if it repeats all that went wrong."""
+    """A pass replaces any result. A failure replaces one only if it repeats all that went wrong.
+
+    Either must also meet the older result's limits, unless it has its own on the same metric.
+    """
     if newer.fault != older.fault or not has_answer(newer, k):
+        return False
+    own_metrics = {test.quantity for test in newer.requirements}
+    omitted = [test.text for test in older.requirements if test.quantity not in own_metrics]
+    if not all(meets(newer, limit) for limit in omitted):
         return False
     return not is_failure(newer, k) or _failures(older, k) <= _failures(newer, k)
 
@@ -79,29 +86,32 @@ def _is_inconclusive(result: FaultResult) -> bool:
 
 
 def limits_tested(results: Sequence[FaultResult]) -> dict[str, ThresholdStatus]:
-    """Return the result of each limit. It has passed only if it did so in every fault.
+    """Return the result of each limit. It has passed only if it did so in every fault that had it.
 
-    A fault that was rehearsed without one of the limits is judged by what it measured. A fault that
-    an interrupted rehearsal did not reach counts unless another has tested it.
+    A fault that an interrupted rehearsal did not reach counts unless another has tested the limit.
     """
-    tested = [result for result in results if result.outcome != "not-tested"]
-    tested += [result for result in results if all(result.fault != each.fault for each in tested)]
-    outcomes: dict[str, ThresholdStatus] = {}
-    for text in dict.fromkeys(test.text for result in tested for test in result.requirements):
-        found = {_outcome_of(text, result) for result in tested}
-        if "breached" in found:
-            outcomes[text] = "breached"
-        else:
-            outcomes[text] = "passed" if found == {"passed"} else "unknown"
-    return outcomes
+    tests = [(result, test) for result in results for test in result.requirements]
+    reached = {(each.fault, test.text) for each, test in tests if each.outcome != "not-tested"}
+    found: dict[str, list[ThresholdStatus]] = {}
+    for result, test in tests:
+        if result.outcome != "not-tested" or (result.fault, test.text) not in reached:
+            found.setdefault(test.text, []).append(test.result)
+    return {text: _worst(outcomes) for text, outcomes in found.items()}
 
 
-def _outcome_of(limit: str, result: FaultResult) -> ThresholdStatus:
+def _worst(outcomes: Sequence[ThresholdStatus]) -> ThresholdStatus:
+    if "breached" in outcomes:
+        return "breached"
+    return "passed" if {*outcomes} == {"passed"} else "unknown"
+
+
+def meets(result: FaultResult, limit: str) -> bool:
+    """A fault that ran without the limit is judged by what it measured."""
     for test in result.requirements:
         if test.text == limit:
-            return test.result
+            return test.result == "passed"
     (requirement,) = requirements.parse([limit], "A rehearsal's requirement")
-    return judge_limit(requirement, result).result
+    return judge_limit(requirement, result).result == "passed"
 
 
 def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from orchestration.cli.main import run
 from orchestration.commands.advise.command import _with_limits
 from orchestration.commands.advise.decision import Cause, decide
-from orchestration.commands.advise.rehearsals import limits_tested
+from orchestration.commands.advise.rehearsals import replaces
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import select
@@ -230,23 +230,42 @@ def test_rehearsals_follow_a_simple_model(newest_first):
     assert decide(alone).exit_code == decide(advice).exit_code
 
 
-@pytest.mark.parametrize("crash", [CRASH, RESULTS["not tested"]])
-def test_limit_that_one_fault_has_not_tested_is_undecided(crash):
-    other = replace(PASSED, fault="one-standby")
-    faults = [[crash], [other, RESULTS["breached"]]] if crash is CRASH else [[other, crash]]
+@pytest.mark.parametrize("later", [[], [CRASH]])
+def test_limit_that_one_fault_has_not_tested_is_undecided(later):
+    interrupted = [replace(PASSED, fault="one-standby"), RESULTS["not tested"]]
+    faults = [later, interrupted] if later else [interrupted]
     runs = [rehearsal_of(n, each, shop().manifest.custom) for n, each in enumerate(faults)]
     assert decide(advice_with_limit(runs)[0]).cause is Cause.UNDECIDED_IN_REHEARSAL
 
 
-@pytest.mark.parametrize(("limit", "outcome"), [("rto<1m", "passed"), ("downtime<1s", "breached")])
-def test_fault_that_ran_without_a_limit_is_judged_by_what_it_measured(limit, outcome):
+@cache
+def crash_without_limits():
+    """A real result, which has the measurements that a limit needs."""
     with application_guide.in_shop():
-        folder = sorted(Path("reports/rehearsal").iterdir())[1]
-        (crash,) = rehearsal_results.read(folder).faults
-    assert not crash.requirements
-    passed = replace(BREACHED, text=limit, quantity="downtime", result="passed")
-    other = replace(CRASH, fault="one-standby", requirements=[passed])
-    assert limits_tested([crash, other]) == {limit: outcome}
+        faults = rehearsal_results.read(min(Path("reports/rehearsal").iterdir())).faults
+    (crash,) = (result for result in faults if result.fault == "crash")
+    return replace(crash, requirements=[])
+
+
+@pytest.mark.parametrize(
+    ("limit", "own_limits", "is_replaced"),
+    [("downtime<1m", [], True), ("downtime<1s", [], False), ("downtime<1s", ["rto<1m"], True)],
+)
+def test_repeat_must_meet_the_older_limit_unless_it_has_its_own(limit, own_limits, is_replaced):
+    breached = replace(BREACHED, text=limit, quantity="downtime")
+    older = replace(CRASH, requirements=[breached])
+    own = [replace(breached, text=text, result="passed") for text in own_limits]
+    assert replaces(replace(crash_without_limits(), requirements=own), older, 0) == is_replaced
+
+
+@pytest.mark.parametrize("difference", [{}, {"k": 2}])
+def test_rehearsal_without_the_limit_does_not_change_its_result(difference):
+    first = rehearsal_of(1, [PASSED], shop().manifest.custom)
+    later = replace(rehearsal_of(0, [CRASH], shop().manifest.custom), **difference)
+    advice, _ = advice_with_limit([later, first])
+    assert decide(advice).exit_code == 0
+    # At the memo's k, the later crash has not been shown to meet the limit.
+    assert ("It met" in advice.answers["postgres"].failover.text) == bool(difference)
 
 
 @pytest.mark.parametrize(
