@@ -31,7 +31,7 @@ from orchestration.input_files import INIT_SCRIPT, FileKind, read_chunks, why_un
 from orchestration.load.contract.locustfile import URL_VARIABLE, Locustfile, UserClass
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.runner.clusters import differing_option
-from orchestration.runner.released_init import UsedObjects, sets_default_search_path, used_objects
+from orchestration.runner.released_init import UsedObjects, used_objects
 from orchestration.system.network import HOST, is_same_port
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import series
@@ -405,8 +405,7 @@ def prepare(scenario: Scenario, secret: str, cluster: Cluster, say: Callable[[st
 def make_room_for(custom: CustomWorkload, init: str, cluster: Cluster) -> None:
     """Keep the test table of a new cluster from hiding a workload's own table ``kv``."""
     if isinstance(cluster, HasSearchPath):
-        # The ``init`` of a KvUser can only be meant for the test table.
-        if custom.kind == "key-value" or sets_default_search_path(Path(init)):
+        if custom.kind == "key-value":  # its ``init`` can only be meant for the test table
             cluster.reset_search_path()
         return
     # Without schemas, the two tables would have the same name.

@@ -17,7 +17,6 @@ _TABLE: Final = re.compile(
     rb"(?i)\b(?P<own>create\s+table(\s+if\s+not\s+exists)?|drop\s+table\s+if\s+exists)\s+(\w+\.)?kv\b"
     rb"|\b(table|into|from|join|update|truncate|copy|references|like|on)\s+(\w+\.)?kv\b"
 )
-_DEFAULT_PATH: Final = re.compile(rb"(?i)\balter\s+(database|system)\b[^;]*\bsearch_path\b")
 _INCLUDE: Final = re.compile(rb"(?i)\s*(\\i\w*|source|\\\.)\s+'?(?P<file>[^';\r\n]+)")
 
 
@@ -42,11 +41,6 @@ def used_objects(script: Path) -> UsedObjects:
         return UsedObjects(schema=names_schema)
     is_own = bool(first_mention["own"])
     return UsedObjects(schema=names_schema, table=not is_own, own_table=is_own)
-
-
-def sets_default_search_path(script: Path) -> bool:
-    lines = _lines(script, script.parent, set())
-    return any(b"search_path" in line.lower() and _DEFAULT_PATH.search(line) for line in lines)
 
 
 def _lines(script: Path, working_folder: Path, seen: set[Path]) -> Iterator[bytes]:

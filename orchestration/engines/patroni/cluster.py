@@ -164,8 +164,8 @@ class PatroniCluster(PostgresServers, ElectingCluster):
             wait_until(self._has_applied_quorum, f"Patroni has not applied k={k}")
 
     def run_script(self, path: Path) -> None:
-        run_psql(self._server, self.leader_url, self.secret, path)
-        self.defer_to_own_search_path()
+        with self.yielding_search_path() as opening:
+            run_psql(self._server, self.leader_url, self.secret, path, opening)
 
     def _has_applied_quorum(self) -> bool:
         if not self.is_degraded():

@@ -160,8 +160,8 @@ class PostgresCluster(PostgresServers, LocalCluster):
         return quorum_of(setting.decode(errors="replace"))
 
     def run_script(self, path: Path) -> None:
-        run_psql(self.program, self.leader_url, self.secret, path)
-        self.defer_to_own_search_path()
+        with self.yielding_search_path() as opening:
+            run_psql(self.program, self.leader_url, self.secret, path, opening)
 
     def dump(self) -> Iterator[tuple[str, bytes]]:
         options = ("--data-only", "--load-via-partition-root", "--lock-wait-timeout=30s")
@@ -240,10 +240,11 @@ class PostgresCluster(PostgresServers, LocalCluster):
         path.write_text(f"primary_conninfo = '{connection}'\n", encoding="ascii")
 
 
-def run_psql(server: Path, url: str, password: str, script: Path) -> None:
-    """Run a script with the psql that belongs to a server program."""
+def run_psql(server: Path, url: str, password: str, script: Path, opening: Sequence[str]) -> None:
+    """Run some opening statements and a script with the psql that belongs to a server program."""
     psql = tool_of(server, "psql")
-    options = ("--no-psqlrc", "--no-password", "--set=ON_ERROR_STOP=1", "--file=-")
+    inputs = (*(f"--command={statement}" for statement in opening), "--file=-")
+    options = ("--no-psqlrc", "--no-password", "--set=ON_ERROR_STOP=1", *inputs)
     run_client(
         [psql, *options, f"--dbname={url}"], script, _client_environment(password), PSQL_ERROR
     )

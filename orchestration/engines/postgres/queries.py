@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.connections import ConnectedCluster
@@ -22,7 +22,7 @@ from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.postgres import FREE_CONNECTIONS, refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     import psycopg
 
@@ -57,14 +57,17 @@ CREATE TABLE {TABLE} (key text PRIMARY KEY, value text NOT NULL) WITH (fillfacto
 # The schema of the test table has the name of a local cluster's user, so by default it would come
 # before "public", and receive or hide the user's tables. Other roles keep their own schemas first.
 ALTER_OWN_ROLE = "ALTER ROLE CURRENT_USER IN DATABASE postgres"
-PUBLIC_FIRST = f"{ALTER_OWN_ROLE} SET search_path = public, quorumeter"
-# The search paths that ours would override: those of the whole database, and of the whole role.
-OVERRIDDEN_PATHS = """
-SELECT setting FROM pg_db_role_setting, unnest(setconfig) AS setting
-WHERE starts_with(setting, 'search_path=') AND (setdatabase, setrole) IN (
-  ((SELECT oid FROM pg_database WHERE datname = current_database()), 0),
-  (0, to_regrole(current_user))
-)
+OUR_PATH = "public, quorumeter"
+SET_OUR_PATH = f"SET search_path = {OUR_PATH}"
+PUBLIC_FIRST = f"{ALTER_OWN_ROLE} {SET_OUR_PATH}"
+# The search paths that are configured for a new session of this role in this database.
+CONFIGURED_PATHS = """
+SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) AS setting
+WHERE starts_with(setting, 'search_path=')
+  AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+  AND setrole IN (0, to_regrole(current_user))
+UNION ALL
+SELECT setting FROM pg_file_settings WHERE name = 'search_path'
 """
 
 
@@ -157,10 +160,20 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
     def reset_search_path(self) -> None:
         self._ask(self.leader_url, f"{ALTER_OWN_ROLE} RESET search_path")
 
-    def defer_to_own_search_path(self) -> None:
-        """Give up our search path if a user's script has set one."""
-        if self._ask(self.leader_url, OVERRIDDEN_PATHS):
-            self.reset_search_path()
+    @contextmanager
+    def yielding_search_path(self) -> Iterator[list[str]]:
+        """Let a script configure its own search path, and return to ours only if it has not.
+
+        Yields:
+            The statements with which the script's first session must begin.
+        """
+        if (OUR_PATH,) not in self._ask(self.leader_url, CONFIGURED_PATHS):
+            yield []
+            return
+        self.reset_search_path()
+        yield [SET_OUR_PATH]
+        if not self._ask(self.leader_url, CONFIGURED_PATHS):
+            self._ask(self.leader_url, PUBLIC_FIRST)
 
     def drop_test_table(self, *, keeps_schema: bool) -> None:
         self._ask(self.leader_url, f"DROP TABLE {TABLE}")

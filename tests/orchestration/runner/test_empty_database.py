@@ -43,6 +43,8 @@ def test_database_has_only_what_the_script_names(engine, script, tables, require
 OWN_KV = "CREATE TABLE IF NOT EXISTS kv (id int);\n"
 OWN_PATH = "CREATE SCHEMA s CREATE TABLE kv (id int); ALTER {} SET search_path = s;"
 NEW_SESSION = "CREATE SCHEMA s; ALTER DATABASE postgres SET search_path = s;\n\\connect postgres\n"
+PUBLIC_PATH = "ALTER DATABASE postgres SET search_path = public, extensions;"
+ROLE_IN_DATABASE = "ROLE quorumeter IN DATABASE postgres"
 RELOAD = "SELECT pg_reload_conf();"
 PUT_OWN = "INSERT INTO kv (id) VALUES (1);"
 PUT_OURS = "INSERT INTO kv VALUES ('a', 'b');"
@@ -63,7 +65,10 @@ PUT_OURS = "INSERT INTO kv VALUES ('a', 'b');"
         ),
         ("postgres", "sql", OWN_PATH.format("DATABASE postgres"), PUT_OWN, ["quorumeter.kv"]),
         ("postgres", "sql", OWN_PATH.format("ROLE quorumeter"), PUT_OWN, ["quorumeter.kv"]),
-        ("postgres", "sql", OWN_PATH.format("SYSTEM") + RELOAD, PUT_OWN, ["quorumeter.kv"]),
+        ("postgres", "sql", OWN_PATH.format("ROLE ALL"), PUT_OWN, ["quorumeter.kv"]),
+        ("postgres", "sql", OWN_PATH.format(ROLE_IN_DATABASE), PUT_OWN, ["quorumeter.kv"]),
+        ("postgres", "sql", OWN_PATH.format("SYSTEM\n") + RELOAD, PUT_OWN, ["quorumeter.kv"]),
+        ("postgres", "sql", PUBLIC_PATH + OWN_KV, PUT_OWN, ["public.kv", "quorumeter.kv"]),
         ("postgres", "sql", NEW_SESSION + OWN_KV, PUT_OWN, ["quorumeter.kv"]),
         (
             "postgres",
@@ -73,6 +78,7 @@ PUT_OURS = "INSERT INTO kv VALUES ('a', 'b');"
             ["quorumeter.kv"],
         ),
         ("patroni", "sql", f"DROP TABLE kv; {OWN_KV}", PUT_OWN, ["public.kv"]),
+        ("patroni", "sql", OWN_KV, PUT_OWN, ["public.kv", "quorumeter.kv"]),
         ("mariadb", "sql", OWN_KV, PUT_OWN, ["quorumeter.kv"]),
         ("mariadb", "sql", ORDERS, PUT_OURS, ["quorumeter.kv", "quorumeter.orders"]),
     ],
