@@ -234,7 +234,7 @@ def draw(medians: Mapping[Load, Turn]) -> Figure:
                 axes.set_ylabel(title, size=9)
             if is_last:
                 axes.set_xlabel(TITLES[axis].capitalize(), size=9)
-    figure.align_ylabels()
+    figure.align_labels()
     add_note(figure.axes[0], "All scales are logarithmic.")
     frame(
         figure,
