@@ -388,7 +388,7 @@ def bench(session: nox.Session) -> None:
 
 @nox.session
 def example(session: nox.Session) -> None:
-    """Measure reports/example again and update the README (55 minutes; --draw only redraws)."""
+    """Measure reports/example again and update the README (45 minutes; --draw only redraws)."""
     install(session, "dev")
     if "--draw" not in session.posargs:
         install_servers(session)

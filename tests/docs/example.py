@@ -1,6 +1,6 @@
 """`nox -s example`: measures reports/example again, and writes its results into the pages.
 
-That takes 55 minutes on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
+That takes 45 minutes on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
 ``--draw`` only rebuilds the reports and the pages from the stored runs.
 """
 
@@ -23,6 +23,7 @@ from orchestration.cli.main import run as run_command
 from orchestration.commands.advise.summary import Advice
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
+from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console
 from orchestration.text import share
 from tests.docs import application_guide
@@ -32,6 +33,7 @@ EXAMPLE = ROOT / "reports" / "example"
 DEFAULT_SWEEP = EXAMPLE / "default"
 LAB = EXAMPLE / "lab"
 README = ROOT / "README.md"
+COMPARED = (EXAMPLE / "compare" / "base", EXAMPLE / "compare" / "new")
 GUIDES = ROOT / "docs" / "guides"
 # A region with three zones, and a distant follower. The leader is in zone a.
 LINKS = "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35"
@@ -63,6 +65,17 @@ def measure(scratch, further):
     keep(scratch / "reports" / "latest", DEFAULT_SWEEP)
     quorumeter("sweep", "--workload=lab", *further, here=scratch)
     keep(scratch / "reports" / "latest", LAB)
+
+
+def measure_comparison(scratch):
+    """Run the first two sweeps of the guide, and keep only what `compare` reads."""
+    page = (GUIDES / "comparing.md").read_text("utf-8")
+    commands = re.findall(r"^\$ quorumeter (sweep [^#\n]*)", page, re.MULTILINE)
+    for command, folder in zip(commands, COMPARED, strict=False):
+        quorumeter(*command.split(), here=scratch)
+        folder.mkdir(parents=True, exist_ok=True)
+        for name in ("manifest.json", "trials.jsonl"):
+            shutil.copyfile(scratch / "reports" / "latest" / name, folder / name)
 
 
 def measure_scenes(scratch):
@@ -187,6 +200,13 @@ def with_shop(page):
     return below("Find the highest rate", page, partial(with_run, EXAMPLE / "shop-saturate"))
 
 
+def with_comparison(page):
+    output = printed_by(lambda: run_command(["compare", *map(str, COMPARED)]), columns=100)
+    runs = " ".join(f"reports/{read_run(folder).manifest.run}" for folder in COMPARED)
+    page = re.sub(r"(?<=\$ quorumeter compare ).*", runs, page, count=1)
+    return with_output(page, output.partition("\nBASE: ")[0].rstrip())
+
+
 def with_prediction(page):
     command = re.search(r"^\$ quorumeter (predict .*)", page, re.MULTILINE)[1]
     return with_output(page, printed_by(lambda: run_command(command.split())))
@@ -201,6 +221,7 @@ PARTS = {
     GUIDES / "application.md": with_shop,
     GUIDES / "drills.md": partial(with_run, EXAMPLE / "drill"),
     GUIDES / "estimate.md": partial(with_run, EXAMPLE / "estimate", columns=100),
+    GUIDES / "comparing.md": with_comparison,
     GUIDES / "network.md": with_prediction,
 }
 
@@ -212,6 +233,7 @@ def main():
     with tempfile.TemporaryDirectory() as scratch:
         if not options.draw:
             measure(Path(scratch), further)
+            measure_comparison(Path(scratch))
             measure_scenes(Path(scratch))
     draw()
 
