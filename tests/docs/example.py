@@ -33,7 +33,7 @@ EXAMPLE = ROOT / "reports" / "example"
 DEFAULT_SWEEP = EXAMPLE / "default"
 LAB = EXAMPLE / "lab"
 README = ROOT / "README.md"
-COMPARED = (EXAMPLE / "compare" / "base", EXAMPLE / "compare" / "new")
+COMPARED = [Path(__file__).with_name("compared") / name for name in ("base", "new")]
 GUIDES = ROOT / "docs" / "guides"
 # A region with three zones, and a distant follower. The leader is in zone a.
 LINKS = "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35"
@@ -204,7 +204,7 @@ def with_comparison(page):
     output = printed_by(lambda: run_command(["compare", *map(str, COMPARED)]), columns=100)
     runs = " ".join(f"reports/{read_run(folder).manifest.run}" for folder in COMPARED)
     page = re.sub(r"(?<=\$ quorumeter compare ).*", runs, page, count=1)
-    return with_output(page, output.partition("\nBASE: ")[0].rstrip())
+    return with_output(page, output)
 
 
 def with_prediction(page):
