@@ -65,13 +65,11 @@ def _failures(result: FaultResult, k: int) -> set[str]:
 def replaces(newer: FaultResult, older: FaultResult, k: int) -> bool:
     """A pass replaces any result. A failure replaces one only if it repeats all that went wrong.
 
-    Either must also meet the older result's limits, unless it has its own on the same metric.
+    A repeat without any limits must also meet those of the older result.
     """
     if newer.fault != older.fault or not has_answer(newer, k):
         return False
-    own_metrics = {test.quantity for test in newer.requirements}
-    omitted = [test.text for test in older.requirements if test.quantity not in own_metrics]
-    if not all(meets(newer, limit) for limit in omitted):
+    if not (newer.requirements or all(meets(newer, test.text) for test in older.requirements)):
         return False
     return not is_failure(newer, k) or _failures(older, k) <= _failures(newer, k)
 
@@ -86,23 +84,26 @@ def _is_inconclusive(result: FaultResult) -> bool:
 
 
 def limits_tested(results: Sequence[FaultResult]) -> dict[str, ThresholdStatus]:
-    """Return the result of each limit. It has passed only if it did so in every fault that had it.
+    """Return the result of each limit. It has passed only if it did so in every fault."""
+    faults = {result.fault for result in results}
+    by_fault = [[result for result in results if result.fault == fault] for fault in faults]
+    outcomes: dict[str, ThresholdStatus] = {}
+    for limit in dict.fromkeys(test.text for result in results for test in result.requirements):
+        found = {outcome for same in by_fault for outcome in _outcomes_in_fault(limit, same)}
+        if "breached" in found:
+            outcomes[limit] = "breached"
+        else:
+            outcomes[limit] = "passed" if found == {"passed"} else "unknown"
+    return outcomes
 
-    A fault that an interrupted rehearsal did not reach counts unless another has tested the limit.
-    """
-    tests = [(result, test) for result in results for test in result.requirements]
-    reached = {(each.fault, test.text) for each, test in tests if each.outcome != "not-tested"}
-    found: dict[str, list[ThresholdStatus]] = {}
-    for result, test in tests:
-        if result.outcome != "not-tested" or (result.fault, test.text) not in reached:
-            found.setdefault(test.text, []).append(test.result)
-    return {text: _worst(outcomes) for text, outcomes in found.items()}
 
-
-def _worst(outcomes: Sequence[ThresholdStatus]) -> ThresholdStatus:
-    if "breached" in outcomes:
-        return "breached"
-    return "passed" if {*outcomes} == {"passed"} else "unknown"
+def _outcomes_in_fault(limit: str, results: Sequence[FaultResult]) -> list[ThresholdStatus]:
+    """Use the results that had the limit. Without one, the limit can pass, but not be breached."""
+    reached = [result for result in results if result.outcome != "not-tested"]
+    tests = [test for result in reached for test in result.requirements if test.text == limit]
+    if tests:
+        return [test.result for test in tests]
+    return ["passed" if reached and all(meets(each, limit) for each in reached) else "unknown"]
 
 
 def meets(result: FaultResult, limit: str) -> bool:

@@ -171,9 +171,11 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
             yield []
             return
         self.reset_search_path()
-        yield [SET_OUR_PATH]
-        if not self._ask(self.leader_url, CONFIGURED_PATHS):
-            self._ask(self.leader_url, PUBLIC_FIRST)
+        try:
+            yield [SET_OUR_PATH]
+        finally:  # a background cluster outlives a failed script
+            if not self._ask(self.leader_url, CONFIGURED_PATHS):
+                self._ask(self.leader_url, PUBLIC_FIRST)
 
     def drop_test_table(self, *, keeps_schema: bool) -> None:
         self._ask(self.leader_url, f"DROP TABLE {TABLE}")

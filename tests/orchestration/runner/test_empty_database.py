@@ -6,6 +6,7 @@ from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
+from orchestration.errors import UsageError
 from orchestration.runner.custom import initialize_database, make_room_for
 from orchestration.runner.released_init import used_objects
 
@@ -103,9 +104,12 @@ def test_own_table_comes_before_the_test_table_without_init(require_server, tmp_
     """As on the cluster of `up`, which users fill themselves."""
     require_server("postgres")
     (script := tmp_path / "own.sql").write_text(f"CREATE TABLE kv (id int); {PUT_OWN}")
+    (typo := tmp_path / "typo.sql").write_text("CRATE TABLE t ();")
     spec = ClusterRequest(engine="postgres", followers=1).to_spec()
     context = ClusterContext(log_dir=tmp_path / "logs", data_dir=tmp_path / "data")
     with open_cluster(spec, context) as cluster:
+        with pytest.raises(UsageError, match="line 1"):
+            cluster.run_script(typo)
         cluster.run_script(script)
         assert cluster._ask(cluster.leader_url, "SELECT id FROM public.kv") == [(1,)]
         assert cluster.compare().status == "match"

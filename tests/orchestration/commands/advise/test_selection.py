@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from orchestration.cli.main import run
 from orchestration.commands.advise.command import _with_limits
 from orchestration.commands.advise.decision import Cause, decide
-from orchestration.commands.advise.rehearsals import replaces
+from orchestration.commands.advise.rehearsals import limits_tested, replaces
 from orchestration.commands.advise.requirements import parse
 from orchestration.commands.advise.results import advise
 from orchestration.commands.advise.selection import select
@@ -249,13 +249,20 @@ def crash_without_limits():
 
 @pytest.mark.parametrize(
     ("limit", "own_limits", "is_replaced"),
-    [("downtime<1m", [], True), ("downtime<1s", [], False), ("downtime<1s", ["rto<1m"], True)],
+    [("downtime<1m", [], True), ("downtime<1s", [], False), ("downtime<1s", ["lost=0"], True)],
 )
 def test_repeat_must_meet_the_older_limit_unless_it_has_its_own(limit, own_limits, is_replaced):
     breached = replace(BREACHED, text=limit, quantity="downtime")
     older = replace(CRASH, requirements=[breached])
-    own = [replace(breached, text=text, result="passed") for text in own_limits]
+    own = [replace(BREACHED, text=text, quantity="lost", result="passed") for text in own_limits]
     assert replaces(replace(crash_without_limits(), requirements=own), older, 0) == is_replaced
+
+
+@pytest.mark.parametrize(("limit", "outcome"), [("rto<1m", "passed"), ("downtime<1s", "unknown")])
+def test_fault_that_never_had_a_limit_is_judged_by_what_it_measured(limit, outcome):
+    passed = replace(BREACHED, text=limit, quantity="downtime", result="passed")
+    other = replace(CRASH, fault="one-standby", requirements=[passed])
+    assert limits_tested([crash_without_limits(), other]) == {limit: outcome}
 
 
 @pytest.mark.parametrize("difference", [{}, {"k": 2}])
