@@ -84,7 +84,11 @@ def _is_inconclusive(result: FaultResult) -> bool:
 
 
 def limits_tested(results: Sequence[FaultResult]) -> dict[str, ThresholdStatus]:
-    """Return the result of each limit. It has passed only if it did so in every fault."""
+    """Return the result of each limit. It has passed only if it did so in every fault.
+
+    A rehearsal without any limits does not count, because its faults may be longer on purpose.
+    """
+    results = [result for result in results if result.requirements]
     faults = {result.fault for result in results}
     by_fault = [[result for result in results if result.fault == fault] for fault in faults]
     outcomes: dict[str, ThresholdStatus] = {}

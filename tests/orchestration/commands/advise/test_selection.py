@@ -259,10 +259,12 @@ def test_repeat_must_meet_the_older_limit_unless_it_has_its_own(limit, own_limit
 
 
 @pytest.mark.parametrize(("limit", "outcome"), [("rto<1m", "passed"), ("downtime<1s", "unknown")])
-def test_fault_that_never_had_a_limit_is_judged_by_what_it_measured(limit, outcome):
+def test_fault_with_other_limits_is_judged_by_what_it_measured(limit, outcome):
     passed = replace(BREACHED, text=limit, quantity="downtime", result="passed")
     other = replace(CRASH, fault="one-standby", requirements=[passed])
-    assert limits_tested([crash_without_limits(), other]) == {limit: outcome}
+    assert limits_tested([crash_without_limits(), other]) == {limit: "passed"}
+    crash = replace(crash_without_limits(), requirements=[replace(passed, text="downtime<9m")])
+    assert limits_tested([crash, other])[limit] == outcome
 
 
 @pytest.mark.parametrize("difference", [{}, {"k": 2}])
