@@ -191,7 +191,9 @@ def folder(pool, tmp_path, require_server, require_program):
         subprocess.run(["npm", "ci", "--no-audit", "--ignore-scripts"], cwd=tmp_path, check=True)
     if pool is PGBOUNCER:
         require_program("pgbouncer", "/usr/sbin/pgbouncer")
-        (tmp_path / "database.py").write_text(code_after(PAGE, "psycopg", "python"))
+        option = re.search(r"add `(.*)` to its `kwargs`", PAGE.read_text())[1]
+        snippet = code_after(PAGE, "psycopg", "python").replace("kwargs={", f"kwargs={{{option},")
+        (tmp_path / "database.py").write_text(snippet)
     return tmp_path
 
 
@@ -253,6 +255,9 @@ def test_the_application_recovers_with_the_snippet(pool, folder):
     faults = FAULTS[pool.engine]
     results = rehearse(pool, folder, pool.snippet, ",".join(faults))
     assert [outcome for outcome, _ in results] == ["recovered"] * len(faults)
+    logs = [log.read_text() for log in folder.glob("reports/latest/faults/*/app.log")]
+    assert logs
+    assert not any("DuplicatePreparedStatement" in log for log in logs)
 
 
 @pytest.mark.parametrize("pool", [NODE], ids=[NODE.heading])
