@@ -234,6 +234,12 @@ def stop(
     return tuple(identity for identity, process in running.items() if process in survivors)
 
 
+def wait_for_exit(marks: Sequence[ProcessMark]) -> None:
+    """Wait until these processes have exited, but no longer than for killed ones."""
+    running = [process for identity in marks if (process := find_own(identity)) is not None]
+    _wait(running, KILL_TIMEOUT_S)
+
+
 def freeze(processes: Sequence[psutil.Process]) -> None:
     """Freeze processes, and wait until they have stopped: on a busy machine that takes a while."""
     for process in processes:

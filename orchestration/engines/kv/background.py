@@ -326,6 +326,18 @@ def _find_running(
     recorded: ClusterRecord, control: NodeClient
 ) -> tuple[dict[str, processes.ProcessMark], dict[str, str]]:
     """By name, the processes of running nodes, and the reasons why other nodes may still run."""
+    running, doubts = _identify_nodes(recorded, control)
+    if not doubts:
+        return running, doubts
+    # A process that is exiting has lost the variable that identifies it.
+    doubtful = [node.process for node in recorded.nodes if node.process and node.node_id in doubts]
+    processes.wait_for_exit(doubtful)
+    return _identify_nodes(recorded, control)
+
+
+def _identify_nodes(
+    recorded: ClusterRecord, control: NodeClient
+) -> tuple[dict[str, processes.ProcessMark], dict[str, str]]:
     running: dict[str, processes.ProcessMark] = {}
     doubts: dict[str, str] = {}
     for node in recorded.nodes:

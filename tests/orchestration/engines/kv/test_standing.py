@@ -376,6 +376,22 @@ def test_nodes_of_another_user_are_not_forgotten(state, node, monkeypatch):
     assert state.read() is not None
 
 
+@pytest.mark.parametrize("is_denied", [False, True])
+def test_a_node_that_is_exiting_counts_as_ended(state, node, monkeypatch, is_denied):
+    """Its variables go first: root then reads none, and Linux refuses any other user."""
+
+    def exit_meanwhile(process, *_):
+        process.kill()
+        if is_denied:
+            raise psutil.AccessDenied(process.pid)
+        return False
+
+    keep(state, node)
+    monkeypatch.setattr(processes, "has_variable", exit_meanwhile)
+    assert background.stop_nodes(state, control()) == "Ended 0 of 2 nodes; 2 had ended before."
+    assert state.read() is None
+
+
 def test_background_cluster_is_found_at_its_new_leader_after_a_failover(state):
     """The first node may be down, or believe that it is still the leader of an older epoch."""
     keep(state, None)
