@@ -19,6 +19,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from msgspec import structs
+
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.results import TrialResult
@@ -71,7 +73,9 @@ class RecoveryWatch:
         self._health.learn(result)
         if not self._health.has_worked:
             return
-        is_behind = row.status != "invalid" and not has_kept_up(row)
+        # A trial whose load generator lagged is not invalid, even if the application has exited.
+        load = row if shows_overload(result) else structs.replace(row, errors={})
+        is_behind = row.status != "invalid" and not has_kept_up(load)
         was_turned_away = result.behavior is not None and result.behavior.was_turned_away
         if is_behind or was_turned_away:
             self.suspect(trial, row, is_overloaded=True)

@@ -1,0 +1,46 @@
+"""Only an overload is waited out, whichever status the trial has."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from orchestration.config.scenario import PlannedTrial
+from orchestration.errors import QuorumeterError
+from orchestration.runner import recovery
+from tests.orchestration.commands.sweep.faked import SCENARIO, good_result
+from tests.orchestration.findings.trial_rows import row
+
+TRIAL = PlannedTrial(block=0, k=0, seed=1)
+
+
+def failing_with(error, ok):
+    result = good_result()
+    writes = replace(result.operations["write"], ok=ok, errors={error: 500})
+    return replace(result, operations={"write": writes})
+
+
+@pytest.mark.parametrize(
+    ("status", "error", "open_at_end", "words"),
+    [
+        ("invalid", "ConnectionRefusedError", 0, "no longer succeeds"),
+        ("generator-bound", "ConnectionRefusedError", 0, "no longer succeeds"),
+        ("generator-bound", "http_503", 0, "did not recover"),
+        ("generator-bound", "http_500", 200, "did not recover"),
+        ("saturated", "http_500", 200, "did not recover"),
+    ],
+)
+def test_errors_alone_are_no_overload(monkeypatch, status, error, open_at_end, words):
+    monkeypatch.setattr(recovery, "LONGEST_RECOVERY_S", -1)
+    watch = recovery.RecoveryWatch(
+        SCENARIO,
+        send=lambda _: (failing_with(error, ok=0), None),
+        record=lambda **_: None,
+        say=lambda _: None,
+        forecast=Mock(),
+    )
+    watch.learn(TRIAL, row(0), good_result())
+    failed = row(0, status=status, errors={error: 500}, offered=1_500, open_at_end=open_at_end)
+    watch.learn(TRIAL, failed, failing_with(error, ok=1_000))
+    with pytest.raises(QuorumeterError, match=words):
+        watch.wait()
