@@ -163,7 +163,8 @@ def _failover(option: Option, next_runs: NextRuns) -> FailoverAnswer:
 def _by_outcome(results: Sequence[FaultResult], option: Option) -> FailoverAnswer:
     """If several results of a fault still stand, the worst one counts."""
     failed = {result.fault for result in results if rehearsals.is_failure(result, option.k)}
-    unclear = {result.fault for result in results if result.is_undecided} - failed
+    unclear = {result.fault for result in results if not rehearsals.has_answer(result, option.k)}
+    unclear -= failed
     rehearsed = {result.fault for result in results}
     spec = ClusterSpec(engine=option.engine, followers=option.followers)
     faults = choose_faults(spec, None) if option.engine in ENGINES else ()

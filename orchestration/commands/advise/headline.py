@@ -57,6 +57,7 @@ def headline(advice: Advice, decision: Decision) -> str:
     if undecided := advice.conditions.undecided_in_rehearsal:
         limits = series(map(code, undecided))
         sentences.append(f"The rehearsal did not show that the application meets {limits}.")
+        sentences.append(f"Rehearse every fault again with {code('--scenario')}.")
     return " ".join(filter(None, sentences))
 
 

@@ -135,7 +135,10 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
         if breached := dict.fromkeys(
             code(test.text) for test in tests if test.result == "breached"
         ):
-            yield f"{name} (k={run.k}) did not meet {series(breached)}."
+            yield (
+                f"{name} (k={run.k}) did not meet {series(breached)}. If a limit no longer "
+                "applies, move that run's folder elsewhere."
+            )
         if undecided := [result.fault for result in run.faults if not has_answer(result, run.k)]:
             yield f"{name} (k={run.k}) is inconclusive for {series(undecided)}. Repeat it."
 

@@ -32,6 +32,7 @@ from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.runs.records import read_run
 from tests.docs import application_guide
 from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.commands.advise.joined import headline_of
 from tests.orchestration.commands.advise.local_runs import write_losses
 from tests.orchestration.commands.advise.rehearsed import (
     BREACHED,
@@ -291,6 +292,14 @@ def test_fix_that_changes_the_command_ends_a_failure_if_the_memo_is_about_it(
     (subject,), _ = select(runs, is_named=False)
     standing = [result for each in subject.standing_rehearsals for result in each.faults]
     assert (STUCK not in standing) == is_replaced
+
+
+def test_fault_that_leaves_a_limit_open_is_not_survived():
+    too_close = replace(CRASH, requirements=[replace(BREACHED, result="unknown")])
+    advice, _ = advice_with_limit([rehearsal_of(0, [too_close], shop().manifest.custom)])
+    failover = advice.answers["postgres"].failover
+    assert (failover.answer, failover.inconclusive) == ("unknown", ["crash"])
+    assert "Rehearse every fault again" in headline_of(advice)
 
 
 def test_application_that_never_recovered_does_not_meet_the_requirements():
