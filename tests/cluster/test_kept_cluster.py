@@ -25,7 +25,7 @@ def test_up_keeps_a_cluster_that_down_ends(tool):
     assert leader_url in json.dumps(status)
     parity = tool.run("parity")
     assert parity.returncode == 0, parity.stderr
-    assert re.search(r"follower1 at http://\S+ +match", parity.stdout)
+    assert re.search(r"follower1 at http://\S+[ |]+match", parity.stdout)  # ASCII has borders
     assert parity.stdout.endswith("Both followers caught up and matched the leader.\n")
     second = tool.run("up")
     assert second.returncode != 0

@@ -422,7 +422,7 @@ RUNS: Mapping[str, Callable[[Path], dict[str, str]]] = {
 def _printed(document: Document) -> dict[str, str]:
     texts = {}
     for width in WIDTHS:
-        console = Console(file=io.StringIO(), width=width)
+        console = Console(file=io.StringIO(), width=width, legacy_windows=False)
         print_document(console, document)
         text: str = console.file.getvalue()
         texts[f"{width}.txt"] = "".join(f"{line.rstrip()}\n" for line in text.splitlines())

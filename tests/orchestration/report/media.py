@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 
 def printed(document: Document, width: int, **options: Any) -> str:
-    """What a terminal of this width shows; the options are the console's."""
-    console = Console(file=io.StringIO(), width=width, **options)
+    """What a terminal of this width shows, on any system; the options are the console's."""
+    console = Console(file=io.StringIO(), width=width, legacy_windows=False, **options)
     print_document(console, document)
     text: str = console.file.getvalue()
     return text

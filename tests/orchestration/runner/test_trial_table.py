@@ -31,7 +31,7 @@ def last_table(written):
 
 
 def rows_of(table, width=80):
-    console = Console(file=io.StringIO(), width=width)
+    console = Console(file=io.StringIO(), width=width, legacy_windows=False)
     return [line.plain for line in table.lines(console)[1:]]
 
 

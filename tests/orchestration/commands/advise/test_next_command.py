@@ -103,6 +103,7 @@ def test_no_run_is_suggested_for_a_k_that_is_ruled_out():
 
 
 @pytest.mark.parametrize(("path", "database"), [("", "YOUR_DATABASE"), ("/shop", "shop")])
+@pytest.mark.usefixtures("posix_quoting")
 def test_drill_of_mysql_has_a_database_or_a_placeholder(tmp_path, answer, path, database):
     """A sweep needs no database in its address."""
     location = Attached(f"mysql://tester@db1.example,db2.example{path}")

@@ -255,6 +255,7 @@ def test_threshold_that_todays_k_misses_is_reported_as_missed(tmp_path, answer, 
 
 
 @pytest.mark.parametrize("is_drilled", [True, False])
+@pytest.mark.usefixtures("posix_quoting")
 def test_drill_at_another_k_comes_with_the_steps_to_it(tmp_path, reports, answer, is_drilled):
     synthetic_sweep(tmp_path, having(2, "ANY 2 (*)") | {"cluster_id": "7"}, (0, 1, 2))
     if is_drilled:
