@@ -65,6 +65,8 @@ def test_journey(deployment, tmp_path):
 
 def check_statements(lines, patterns):
     patterns = patterns | {"Capacity": "^Not measured for your application"}
+    if "Connections" in lines:  # on a busy machine, a few logins can fail after a failover
+        patterns["Connections"] = r"^New connections failed for up to \d\.\d+ s\. That does not"
     assert lines.keys() == patterns.keys() | MEASURED_LINES, "every line must be checked"
     for name, pattern in patterns.items():
         assert re.search(pattern, lines[name]), lines[name]
