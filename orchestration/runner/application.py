@@ -128,7 +128,8 @@ class RunningApplication:
     def _describe_ports(self) -> str:
         ports: set[int] = set()
         for process in self._processes():
-            with suppress(psutil.Error):
+            # On Windows, psutil raises RuntimeError if sockets are opened while it reads.
+            with suppress(psutil.Error, RuntimeError):
                 sockets = process.net_connections("tcp")
                 ports.update(each.laddr.port for each in sockets if each.status == "LISTEN")
         if not ports:

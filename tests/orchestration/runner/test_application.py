@@ -9,6 +9,7 @@ import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -203,6 +204,17 @@ socketserver.TCPServer(""",
     assert "nothing listens there." in note
     if sys.platform == "linux":  # Wine does not list a process's sockets
         assert f"It listens on port {Path('port').read_text()}." in note
+
+
+def test_a_start_survives_that_windows_fails_to_list_its_ports(options, monkeypatch):
+    process = Mock()
+    process.net_connections.side_effect = RuntimeError("GetExtendedTcpTable failed")
+    monkeypatch.setattr(application, "SLOW_START_S", 0)
+    monkeypatch.setattr(application, "print_note", Path("note").write_text)
+    monkeypatch.setattr(application.RunningApplication, "_processes", lambda _: [process])
+    wait = "import pathlib, time\nwhile not pathlib.Path('note').exists(): time.sleep(0.01)\n"
+    with start(wait + SERVER, options):
+        assert process.net_connections.called
 
 
 def test_nothing_is_started_if_the_address_is_in_use(options):
