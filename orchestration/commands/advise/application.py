@@ -153,7 +153,7 @@ def _failover(option: Option, next_runs: NextRuns) -> FailoverAnswer:
     ]
     if results and not (found.checked_writes or is_unchecked):
         sentences.append("Its writes were not checked.")
-    if is_unchecked and results and not any(result.writes for result in results):
+    if answer != MISSED and results and not any(result.writes for result in results):
         sentences.append(write_sentences.HOW_TO_CHECK)
     if answer == UNKNOWN and drilled != UNKNOWN:
         sentences.append(f"To find out, {next_runs.for_rehearsal(option.k)}.")

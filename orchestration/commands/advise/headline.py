@@ -57,7 +57,10 @@ def headline(advice: Advice, decision: Decision) -> str:
     if undecided := advice.conditions.undecided_in_rehearsal:
         limits = series(map(code, undecided))
         sentences.append(f"The rehearsal did not show that the application meets {limits}.")
-        sentences.append(f"Rehearse every fault again with {code('--scenario')}.")
+        sentences.append(
+            "Follow the remedies in its report, and rehearse every fault again with "
+            f"{code('--scenario')}."
+        )
     return " ".join(filter(None, sentences))
 
 

@@ -137,7 +137,7 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
         ):
             yield (
                 f"{name} (k={run.k}) did not meet {series(breached)}. If a limit no longer "
-                "applies, move that run's folder elsewhere."
+                "applies, move that run out of the reports folder."
             )
         if undecided := [result.fault for result in run.faults if not has_answer(result, run.k)]:
             yield f"{name} (k={run.k}) is inconclusive for {series(undecided)}. Repeat it."

@@ -17,7 +17,7 @@ from orchestration.commands.drill.records import DrillManifest, Setting
 from orchestration.commands.drill.summary import DrillSummary, OutageResult
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.estimate.report import read as read_estimate
-from orchestration.commands.rehearsal.results import read as read_rehearsal
+from orchestration.commands.rehearsal import results as rehearsal_results
 from orchestration.commands.rehearsal.summary import RehearsalSummary
 from orchestration.commands.saturate.report import read as read_search
 from orchestration.commands.saturate.results import SearchRun
@@ -30,7 +30,7 @@ from orchestration.engines.interface.unknown import (
 from orchestration.errors import UsageError
 from orchestration.runs import folder
 from orchestration.runs.engines import recorded_engine
-from orchestration.runs.records import Run, read_run
+from orchestration.runs.records import Run, read_manifest, read_run
 from orchestration.text import series
 
 
@@ -138,6 +138,14 @@ def read_drill(path: Path) -> Drill:
     drill = drill_records.read(path)
     readings = [setting.revealed for setting in drill.events(Setting)]
     return Drill(drill.manifest, drill_results.summarise(drill), readings)
+
+
+def read_rehearsal(path: Path) -> RehearsalSummary:
+    """A fault that the system cannot inject counts as not rehearsed: no repeat would test it."""
+    summary = rehearsal_results.read(path)
+    unsupported = read_manifest(path).get("unsupported", ())
+    faults = [result for result in summary.faults if result.fault not in unsupported]
+    return replace(summary, faults=faults)
 
 
 _MANIFESTS: Final = "*/*/manifest.json"

@@ -239,6 +239,42 @@ def test_limit_that_one_fault_has_not_tested_is_undecided(later):
     assert decide(advice_with_limit(runs)[0]).cause is Cause.UNDECIDED_IN_REHEARSAL
 
 
+def test_fault_that_the_system_cannot_inject_counts_as_not_rehearsed():
+    """As on Windows and macOS, where no repeat could test ``dead-host``."""
+    with application_guide.in_shop():
+        for path in Path("reports/rehearsal").glob("*/manifest.json"):
+            manifest = json.loads(path.read_text("utf-8"))
+            if "dead-host" in manifest["plan"]["faults"]:
+                path.write_text(json.dumps(manifest | {"unsupported": ["dead-host"]}), "utf-8")
+                shutil.rmtree(path.parent / "faults/dead-host")
+        exit_code, advice = advice_in_shop()
+    assert exit_code == 0
+    assert advice["answers"]["postgres"]["failover"]["not_rehearsed"] == ["dead-host"]
+    assert not any("inconclusive" in warning for warning in advice["warnings"])
+
+
+def test_missed_limit_ends_when_its_run_is_moved_out_of_the_reports_folder():
+    with application_guide.in_shop():
+        newest = max(Path("reports/rehearsal").iterdir())
+        strict = Path(shutil.copytree(newest, newest.with_name("20990101T000000Z")))
+        manifest = strict / "manifest.json"
+        text = manifest.read_text("utf-8").replace(newest.name, strict.name)
+        text = text.replace("30000.0", "1.0").replace("< 30s", "< 1ms")
+        manifest.write_text(text, "utf-8")
+        _, advice = advice_in_shop()
+        assert advice["answers"]["postgres"]["failover"]["answer"] == "missed"
+        assert any("move that run out of the reports folder" in each for each in advice["warnings"])
+        shutil.move(strict, "old")
+        _, advice = advice_in_shop()
+    assert advice["answers"]["postgres"]["failover"]["answer"] == "met"
+
+
+def advice_in_shop():
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        exit_code = run(["advise", "--scenario", "shop.toml", "--json"])
+    return exit_code, json.loads(output.getvalue())
+
+
 @cache
 def crash_without_limits():
     """A real result, which has the measurements that a limit needs."""
@@ -299,7 +335,8 @@ def test_fault_that_leaves_a_limit_open_is_not_survived():
     advice, _ = advice_with_limit([rehearsal_of(0, [too_close], shop().manifest.custom)])
     failover = advice.answers["postgres"].failover
     assert (failover.answer, failover.inconclusive) == ("unknown", ["crash"])
-    assert "Rehearse every fault again" in headline_of(advice)
+    assert "Follow the remedies in its report, and rehearse every fault" in headline_of(advice)
+    assert 'context={"stored": value}' in failover.text
 
 
 def test_application_that_never_recovered_does_not_meet_the_requirements():
