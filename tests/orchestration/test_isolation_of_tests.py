@@ -5,6 +5,7 @@ import subprocess
 import sys
 
 from orchestration.system.network import free_ports
+from tests.docs.pages import ROOT
 
 INNER_TEST = """
 import os
@@ -46,6 +47,35 @@ def test_a_test_has_its_own_reports_state_and_variables(tmp_path):
         check=False,
     )
     assert b"2 passed" in done.stdout, done.stdout + done.stderr
+
+
+CONTESTED_CLEANUP = """
+import errno
+import os
+
+def test_inner(tmp_path_factory):
+    (tmp_path_factory.getbasetemp().parent / "garbage-of-another-run").mkdir()
+
+    def rmdir(*args, **kwargs):
+        raise OSError(errno.ENOTEMPTY, "Directory not empty")
+
+    os.rmdir = rmdir
+"""
+
+
+def test_run_passes_if_another_run_is_removing_the_same_old_folder(tmp_path):
+    (tmp_path / "test_inner.py").write_text(CONTESTED_CLEANUP, "utf-8")
+    options = ["-c", ROOT / "pyproject.toml", "--rootdir", tmp_path, "--noconftest"]
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *options, "test_inner.py"],
+        cwd=tmp_path,
+        env=os.environ | {"PYTEST_ADDOPTS": "", "PYTEST_DEBUG_TEMPROOT": str(tmp_path)},
+        capture_output=True,
+        check=False,
+    )
+    output = done.stdout + done.stderr
+    assert b"(rm_rf) error removing" in output
+    assert done.returncode == 0, output
 
 
 def test_no_port_is_given_to_two_processes():
