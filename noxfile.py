@@ -611,7 +611,7 @@ def lock(session: nox.Session) -> None:
             # If a package is needed with an extra, pip wants that extra in its pin, too.
             "--no-strip-extras",
             "--no-emit-find-links",
-            "--python-version=3.11",
+            "--python-version=3.14",
             "--no-header",
             "--quiet",
             *sources,
