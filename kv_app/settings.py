@@ -106,7 +106,7 @@ class Settings:
         return 0 if self.is_single_node else self.write_quorum
 
     @classmethod
-    def from_environment(cls, environment: Mapping[str, str] | None = None) -> "Settings":
+    def from_environment(cls, environment: Mapping[str, str] | None = None) -> Settings:
         """Reads and validates all settings.
 
         Args:

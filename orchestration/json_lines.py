@@ -3,19 +3,15 @@
 `encode` and `Decoder` do no I/O, so they also serve an event loop. `Channel` adds blocking I/O.
 """
 
-from __future__ import annotations
-
 import select
+import socket
 import time
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import IO, TYPE_CHECKING, Any, Final, Generic, Self, TypeVar
+from subprocess import Popen
+from typing import IO, Any, Final, Generic, Self, TypeVar
 
 import msgspec
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Iterator
-    from subprocess import Popen
 
 MAX_LINE_BYTES: Final = 1024 * 1024
 _READ_BYTES: Final = 64 * 1024

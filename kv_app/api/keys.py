@@ -128,7 +128,7 @@ class KeyEndpoint:
             await appended.writes.wait_committed(appended.record)
         return appended.answer()
 
-    def append(self, scope: Scope, body: bytes) -> "Appended":
+    def append(self, scope: Scope, body: bytes) -> Appended:
         """Appends the write of a request to the log.
 
         Raises:

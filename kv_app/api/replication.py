@@ -135,7 +135,7 @@ class AsgiChannel:
             if is_open:
                 try:
                     await self._send(message)
-                except (OSError, RuntimeError):  # the leader has disconnected
+                except OSError, RuntimeError:  # the leader has disconnected
                     is_open = False
             self._unsent.task_done()
 

@@ -46,7 +46,7 @@ class LinkDelay:
     ack_ms: float = 0.0
 
     @classmethod
-    def of(cls, delay_ms: Sequence[float | Sequence[float]], ack_ms: float = 0.0) -> "LinkDelay":
+    def of(cls, delay_ms: Sequence[float | Sequence[float]], ack_ms: float = 0.0) -> LinkDelay:
         """Reads ``[2]``, a constant, ``[2, 5]``, a range, or ``[[0, 2], [0.5, 3], [1, 9]]``.
 
         Raises:

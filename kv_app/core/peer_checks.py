@@ -182,7 +182,7 @@ def is_config(value: str | None) -> bool:
     """Returns whether a text is a valid value of a config record."""
     try:
         check_config(_decode_config(value or ""))
-    except (msgspec.MsgspecError, RecursionError, ProtocolViolationError):
+    except msgspec.MsgspecError, RecursionError, ProtocolViolationError:
         return False
     return True
 

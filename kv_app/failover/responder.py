@@ -1,7 +1,7 @@
 """Responds to a promotion candidate with this node's state and log."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from kv_app.core.bounds import MAX_SEQ
 from kv_app.core.calls import (
@@ -21,13 +21,11 @@ from kv_app.core.calls import (
 )
 from kv_app.core.log import estimated_bytes
 from kv_app.core.membership import allows
+from kv_app.core.messages import Entry
 from kv_app.core.peer_checks import check_ranges
 from kv_app.failover.node_view import NodeView
 from kv_app.replica.replica import Replica
 from kv_app.replica.snapshot import snapshot_frames
-
-if TYPE_CHECKING:
-    from kv_app.core.messages import Entry
 
 # Approximate size of one response with entries. The other node requests the rest again.
 FETCH_BYTES: Final = 4 << 20

@@ -79,12 +79,12 @@ class ReadAfterWaits:
             for wait in waits:
                 wait.resolve(reached=False)
 
-    def _add(self, wait: "_Wait") -> None:
+    def _add(self, wait: _Wait) -> None:
         self.waiting += 1
         for place in (wait.seq, wait.key):
             self._waits.setdefault(place, set()).add(wait)
 
-    def _remove(self, wait: "_Wait") -> None:
+    def _remove(self, wait: _Wait) -> None:
         self.waiting -= 1
         for place in (wait.seq, wait.key):
             waits = self._waits[place]

@@ -80,7 +80,7 @@ class Replica:
         settings: Settings,
         on_failure: Callable[[StorageError], None] | None = None,
         executor: Executor | None = None,
-    ) -> "Replica":
+    ) -> Replica:
         """Returns the replica stored on the node's disk, or an empty one if it has no disk.
 
         Args:

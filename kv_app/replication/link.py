@@ -65,7 +65,7 @@ class Link(Reconnecting):
     """
 
     def __init__(
-        self, index: int, url: str, settings: Settings, hello: Hello, owner: "LinkOwner"
+        self, index: int, url: str, settings: Settings, hello: Hello, owner: LinkOwner
     ) -> None:
         """Creates a link that connects once ``run`` is called.
 

@@ -160,11 +160,11 @@ class HttpPeers:
     @contextlib.asynccontextmanager
     async def _answer(
         self,
-        client: "httpx.AsyncClient",
+        client: httpx.AsyncClient,
         url: str,
         path: str,
         question: Question | FetchSnapshot | None,
-    ) -> AsyncIterator["httpx.Response"]:
+    ) -> AsyncIterator[httpx.Response]:
         """Sends a question, or a GET if there is none; errors name the node."""
         import httpx  # noqa: PLC0415  0.1 s that only a node which calls others should pay
 
@@ -178,7 +178,7 @@ class HttpPeers:
                 f"{url} is unreachable: {str(error) or type(error).__name__}"
             ) from error
 
-    def _client(self, timeout_s: float) -> "httpx.AsyncClient":
+    def _client(self, timeout_s: float) -> httpx.AsyncClient:
         """Returns a client for plain HTTP without a proxy."""
         import httpx  # noqa: PLC0415  as above
 
@@ -194,8 +194,8 @@ def node_headers(token: str | None) -> dict[str, str]:
 
 
 def _request(
-    client: "httpx.AsyncClient", url: str, question: Question | FetchSnapshot | None
-) -> contextlib.AbstractAsyncContextManager["httpx.Response"]:
+    client: httpx.AsyncClient, url: str, question: Question | FetchSnapshot | None
+) -> contextlib.AbstractAsyncContextManager[httpx.Response]:
     if question is None:
         return client.stream("GET", url)
     return client.stream(

@@ -82,10 +82,10 @@ class OpenChannel(Protocol):
 class SessionOwner(Protocol):
     """The follower, as its sessions see it; ``Follower`` says what each call does."""
 
-    def leave(self, session: "Session") -> None:
+    def leave(self, session: Session) -> None:
         """A session has ended."""
 
-    def follow(self, session: "Session", hello: Hello) -> None:
+    def follow(self, session: Session, hello: Hello) -> None:
         """Decides whether to follow a leader."""
 
     async def flush(self) -> None:
@@ -97,7 +97,7 @@ class SessionOwner(Protocol):
     def fail(self, error: StorageError) -> None:
         """Exits the process, because its disk failed."""
 
-    def is_followed(self, session: "Session") -> bool:
+    def is_followed(self, session: Session) -> bool:
         """Returns whether the replica accepts entries from this channel."""
 
     def replace(self, keep: int) -> None:

@@ -70,7 +70,7 @@ class CommitWaits:
                 self._forget(record.entry.seq, future)
             raise
 
-    def add(self, record: LogRecord, waiter: "Waiter") -> None:
+    def add(self, record: LogRecord, waiter: Waiter) -> None:
         """Notifies a waiter when a record is committed, or when its outcome is unknown.
 
         Args:
@@ -131,7 +131,7 @@ class CommitWaits:
                 self._forget(record.entry.seq, waiter)
             self._deadlines.popleft()
 
-    def _forget(self, seq: int, waiter: "Waiter") -> None:
+    def _forget(self, seq: int, waiter: Waiter) -> None:
         waiting = self._waiters.get(seq, [])
         if waiter in waiting:
             waiting.remove(waiter)

@@ -7,9 +7,10 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kv_app.core.bootstrap import Condition, Readiness
+from kv_app.core.delays import DelayModel
 from kv_app.core.hello_checks import check_hello, check_is_another, check_outranks
 from kv_app.core.membership import Position, Promise, Role
 from kv_app.core.messages import Hello, Version
@@ -30,10 +31,6 @@ from kv_app.roles.follower import Follower
 from kv_app.roles.leader import Leader
 from kv_app.roles.opening import FIRST_EPOCH
 from kv_app.settings import Settings
-
-if TYPE_CHECKING:
-    from kv_app.core.delays import DelayModel
-
 
 logger = logging.getLogger("kv_app")
 

@@ -88,7 +88,7 @@ class NodeApp(FastAPI):
                 _Answer(send, has_body=method != "HEAD"),
             )
 
-    async def _answer(self, scope: Scope, receive: Receive, answer: "_Answer") -> None:
+    async def _answer(self, scope: Scope, receive: Receive, answer: _Answer) -> None:
         """Passes a request to FastAPI; responds with an error if the node stops meanwhile.
 
         Otherwise uvicorn would respond as if the node had a bug, and not in the API's error format.

@@ -69,7 +69,7 @@ class ChannelProtocol(WebSocketsSansIOProtocol):
         Newer versions of uvicorn would respond here with plain text.
         """
 
-    def _hand_over(self, listener: Listener) -> "FollowerChannel":
+    def _hand_over(self, listener: Listener) -> FollowerChannel:
         """Returns the open channel, whose messages go to ``listener`` from now on."""
         self._channel = FollowerChannel(self, listener)
         return self._channel

@@ -56,7 +56,7 @@ class DirectCalls:
             return method in _METHODS and url.isascii() and b"?" not in url
         return url == _BATCHES and method == b"POST"
 
-    def begin(self, connection: Connection, scope: Scope, body: bytes) -> "DirectCall | None":
+    def begin(self, connection: Connection, scope: Scope, body: bytes) -> DirectCall | None:
         """Answers a complete request, now or when its write commits.
 
         Returns:

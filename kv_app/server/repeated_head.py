@@ -74,7 +74,7 @@ class RepeatedHead:
         self._before, self._after = before, after
 
     @classmethod
-    def of(cls, data: bytes, scope: dict[str, Any]) -> "RepeatedHead | None":
+    def of(cls, data: bytes, scope: dict[str, Any]) -> RepeatedHead | None:
         """Returns the head of a request, or None if later requests cannot be compared with it.
 
         Args:

@@ -145,7 +145,7 @@ def _raise_limit(needed: int) -> int:
     while target > soft:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
-        except (OSError, ValueError):  # macOS has a lower limit than it says
+        except OSError, ValueError:  # macOS has a lower limit than it says
             target //= 2
         else:
             return target

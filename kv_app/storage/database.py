@@ -87,7 +87,7 @@ class Checkpoint:
             fingerprint = fingerprint_of(entry.operation, entry.key, entry.value, entry.changes)
             self._remembered.append(RememberedWrite(entry.idempotency_key, fingerprint, epoch, seq))
 
-    def put_into(self, batch: "WriteBatch", generation: int) -> None:
+    def put_into(self, batch: WriteBatch, generation: int) -> None:
         for key, version in self._versions.items():
             put_version(batch, key, version, generation)
         for write in self._remembered:
@@ -141,8 +141,8 @@ class Storage:
 
     def __init__(
         self,
-        database: "Rdict",
-        new_batch: Callable[[], "WriteBatch"],
+        database: Rdict,
+        new_batch: Callable[[], WriteBatch],
         hard_state: HardState,
         notice: str = "",
     ) -> None:

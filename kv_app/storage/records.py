@@ -28,7 +28,7 @@ decode_remembered = msgspec.msgpack.Decoder(RememberedWrite).decode
 decode_meta = msgspec.msgpack.Decoder(HardState).decode
 
 
-def put_version(batch: "WriteBatch", key: str, version: Version, generation: int) -> None:
+def put_version(batch: WriteBatch, key: str, version: Version, generation: int) -> None:
     """Adds a key's version to a batch; deletes the record if the key was deleted."""
     prefix = VERSION[generation]
     if version.value is None:

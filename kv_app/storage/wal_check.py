@@ -188,7 +188,7 @@ def manifest_of(folder: Path) -> Path | None:
     """Returns the manifest that the file ``CURRENT`` names; None if there is no such file."""
     try:
         name = (folder / "CURRENT").read_text("ascii").removesuffix("\n")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     path = folder / name
     return path if name.startswith("MANIFEST-") and path.is_file() else None

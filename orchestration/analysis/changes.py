@@ -7,19 +7,14 @@ of the skew of percentiles, with which Student's intervals would miss the true v
 A statistic of all trials together gets such values from `values_per_trial`.
 """
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import numpy as np
 
 from orchestration.analysis.stats import CONFIDENCE, half_width, pseudo_values
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
 
 Direction = Literal["higher", "lower", "no change", "within noise", "unclear"]
 

@@ -5,18 +5,14 @@ reaches survivor i at S(i). A fault that isolates the leader between T and the e
 the write, so the expected loss is rate * E[max(0, min S(i) - T)] writes per fault.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection
 from functools import lru_cache, reduce
 from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from numpy.typing import NDArray
-
     from orchestration.analysis.links import Link
 
 # With this many samples, the mean of a heavy-tailed distribution is accurate to about 1%.

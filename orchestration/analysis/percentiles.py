@@ -45,7 +45,7 @@ class Distribution:
         self.total = int(at_most[-1]) if at_most.size else 0
 
     @classmethod
-    def of(cls, histogram: LatencyCounts) -> "Distribution":
+    def of(cls, histogram: LatencyCounts) -> Distribution:
         lowest_ns, width_ns, counts = filled_buckets(histogram)
         return cls((lowest_ns + width_ns - 1) / NS_PER_MS, np.cumsum(counts))
 

@@ -1,21 +1,16 @@
 """The statistics of one run: intervals, proportions and histograms."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from statistics import fmean
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import numpy as np
+from numpy.typing import NDArray
 
 from orchestration.load.contract.histogram import SIGNIFICANT_BITS, LatencyCounts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from numpy.typing import NDArray
 
 # --------------------------------------------------------------------------------------------------
 # Estimates over trials and their 95% intervals.

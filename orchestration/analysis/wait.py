@@ -5,20 +5,16 @@ Scaled to [0, 1], it has the distribution Beta(k, n - k + 1), so its mean is
 a + (b - a) * k / (n + 1). Links that differ, and FIFO links, have to be computed numerically.
 """
 
-from __future__ import annotations
-
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from numpy.typing import NDArray
-
     from orchestration.analysis.links import Link
 
 

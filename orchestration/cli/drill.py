@@ -1,11 +1,10 @@
 """The command `drill`."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 import click
 
@@ -14,17 +13,13 @@ from orchestration.cli.command import Option, command, given_options, refuse_bes
 from orchestration.cli.options import Parsed
 from orchestration.cli.rehearse import OF_REHEARSAL, has_application, run_rehearsal
 from orchestration.config import limits, rehearsal
+from orchestration.config.cluster import ClusterRequest
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
 from orchestration.config.requirements import APPLICATION_QUANTITIES, READER_QUANTITIES
 from orchestration.config.target import engine_at, parse_probe_address
+from orchestration.config.thresholds import Threshold
 from orchestration.errors import UsageError
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from orchestration.config.cluster import ClusterRequest
-    from orchestration.config.thresholds import Threshold
 
 _ADDRESS: Final = Parsed("URL", parse_probe_address)
 _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "password_file")

@@ -1,10 +1,9 @@
 """The commands that inject faults: `chaos`, `node` and `reproduce`."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import click
 
@@ -13,16 +12,12 @@ from orchestration.cli.cluster_options import cluster_group, one_cluster, scenar
 from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import TARGET, Choice, Parsed
 from orchestration.config import limits
+from orchestration.config.cluster import ClusterRequest
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from orchestration.config.cluster import ClusterRequest
 
 _FAULTS = {
     "crash": "Kill the leader's process.",

@@ -1,27 +1,23 @@
 """The command `rehearse`."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from __future__ import annotations
-
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from orchestration.cli import cluster_options, drill_options, options
 from orchestration.cli.command import Option, command, warn
 from orchestration.cli.options import Parsed
 from orchestration.config import limits, rehearsal, requirements
-from orchestration.config.cluster import parse_engine
+from orchestration.config.cluster import ClusterRequest, parse_engine
+from orchestration.config.custom_workload import CustomRequest
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from orchestration.commands.rehearsal.records import RehearsalPlan
-    from orchestration.config.cluster import ClusterRequest
-    from orchestration.config.custom_workload import CustomRequest
-    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.runner.output import OutputOptions
 
 _QUORUM: Final = cluster_options.quorum("Write quorum. Default: 1.")

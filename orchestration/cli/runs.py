@@ -1,8 +1,6 @@
 """The commands on runs, engines and histories: `report`, `compare`, `check` and more."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

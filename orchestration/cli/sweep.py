@@ -1,12 +1,10 @@
 """The commands that measure: `sweep`, `saturate`, and `worker` for a share of their load."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -28,14 +26,12 @@ from orchestration.cli.command import (
 )
 from orchestration.cli.options import Choice, Parsed
 from orchestration.config import limits, rehearsal, requirements
+from orchestration.config.cluster import ClusterRequest
 from orchestration.config.request import SweepRequest, ignored_variables, with_environment
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.config.workers import Address, parse_address
 from orchestration.errors import UsageError
-
-if TYPE_CHECKING:
-    from orchestration.config.cluster import ClusterRequest
 
 # All other options would change what is measured, and the trials of one run must be comparable.
 BESIDE_RESUME = {

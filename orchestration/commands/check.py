@@ -1,8 +1,7 @@
 """Runs ``quorumeter check``: checks the history in a file, and prints the verdict."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from rich import box
 from rich.table import Column, Table
@@ -11,23 +10,31 @@ from orchestration.analysis.stats import NS_PER_MS, greatest_share
 from orchestration.config import limits
 from orchestration.errors import OF_VERDICT, ExitCode, UsageError
 from orchestration.histories.files import read, write_history
-from orchestration.histories.judgment import Model, hints, judge, lost, parse_value, window
-from orchestration.histories.operation import HistoryError, Verdict, did, excerpt, shown
+from orchestration.histories.judgment import (
+    Judgment,
+    Model,
+    hints,
+    judge,
+    lost,
+    parse_value,
+    window,
+)
+from orchestration.histories.operation import (
+    History,
+    HistoryError,
+    Operation,
+    Verdict,
+    did,
+    excerpt,
+    shown,
+)
 from orchestration.histories.register import RegisterFindings
-from orchestration.histories.sessions import first_loss
+from orchestration.histories.sessions import Endings, first_loss
 from orchestration.report import charts, history_chart
 from orchestration.runs.folder import to_json
 from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_problem, print_whole
 from orchestration.text import ABSENT, count, decimals_apart, estimated, fixed
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
-
-    from orchestration.histories.judgment import Judgment
-    from orchestration.histories.operation import History, Operation
-    from orchestration.histories.sessions import Endings
 
 SCHEMA = 1
 SHOWN_OPERATIONS = 20

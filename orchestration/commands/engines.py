@@ -6,10 +6,10 @@ needs 0.3 ms of CPU time per request adds that to each. docs/reference/run-files
 ``engines.json``.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, combinations, pairwise
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -20,6 +20,7 @@ from orchestration.commands.sweep.command import sweep_all
 from orchestration.commands.sweep.costs import reported_configurations
 from orchestration.config.limits import format_duration, format_quorums, parse_quorums
 from orchestration.config.links import followers_of
+from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import expected_duration_s
 from orchestration.engines.base.programs import availability
 from orchestration.engines.interface.registry import all_engines, find, known
@@ -59,19 +60,13 @@ from orchestration.runner.outcome import worst
 from orchestration.runner.output import OutputOptions, print_plan, report_page
 from orchestration.runner.pilot import forecast, planned_pilot
 from orchestration.runner.progress import announcement
-from orchestration.runs.records import read_run
+from orchestration.runs.records import Run, read_run
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import ABSENT, count, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping, Sequence
-    from pathlib import Path
-
     from matplotlib.figure import Figure
-
-    from orchestration.config.request import SweepRequest
-    from orchestration.runs.records import Run
 
 
 FOLDER = "engines"

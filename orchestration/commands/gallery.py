@@ -1,14 +1,14 @@
 """Known failure modes of replicated databases, each reproduced by one command."""
 
-from __future__ import annotations
-
 import secrets
 import shutil
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from difflib import get_close_matches
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from rich.table import Table
 
@@ -25,19 +25,12 @@ from orchestration.engines.interface.registry import find
 from orchestration.engines.known_failures import Observation
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.runner.outcome import worst
-from orchestration.runs.folder import create_run_folder, to_json
+from orchestration.runs.folder import RunFolder, create_run_folder, to_json
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_problem, print_whole
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from pathlib import Path
-
-    from orchestration.runs.folder import RunFolder
-
 
 GALLERY = "gallery"
 

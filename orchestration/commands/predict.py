@@ -1,16 +1,17 @@
 """``quorumeter predict``: the latency and the risks of each write quorum, from the links alone."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import comb, inf
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.guarantees import Guarantees, guarantees, layout_of
-from orchestration.analysis.links import leaders_zone
+from orchestration.analysis.links import Link, leaders_zone
 from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.report.capacity import not_measured, staging_command
 from orchestration.report.document import Caution, Column, Document, Result, Table
 from orchestration.report.markup import literal
@@ -20,12 +21,7 @@ from orchestration.system.terminal import make_console, print_json, print_note
 from orchestration.text import count, estimated, exact, fixed, latency_decimals, ms, plural, series
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from orchestration.analysis.links import Link
     from orchestration.config.cluster import ClusterRequest
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.spec import ClusterSpec
 
 # The keys of `Prediction.lost`; that of the leader's zone is followed by the zone's name.
 LEADER, ZONE, LEADER_AND_FOLLOWER = "leader", "its zone", "leader and one more"

@@ -1,7 +1,5 @@
 """A worker: sends a share of the load of `sweep` or `saturate`, perhaps on another machine."""
 
-from __future__ import annotations
-
 import os
 import platform
 import socket
@@ -11,37 +9,34 @@ import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path, PureWindowsPath
-from typing import TYPE_CHECKING
 
 import psutil
 
 from orchestration.config.target import PASSWORD_VARIABLE
+from orchestration.config.workers import Address
 from orchestration.errors import ClusterError, UsageError
 from orchestration.json_lines import ChannelError
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.locustfile import PROGRAM, URL_VARIABLE
 from orchestration.system import processes
+from orchestration.system.forking import Process
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note
 from orchestration.trials.locust import SECRET_VARIABLE, locust_environment, locustfile_path
-from orchestration.trials.locust_process import describe_exit, locust_spawner
+from orchestration.trials.locust_process import Spawn, describe_exit, locust_spawner
 from orchestration.trials.worker_protocol import (
     Began,
     Begin,
     End,
     Ended,
     Hello,
+    Message,
     Refusal,
+    WorkerChannel,
     digest_of,
     open_channel,
     quorumeter_version,
 )
-
-if TYPE_CHECKING:
-    from orchestration.config.workers import Address
-    from orchestration.system.forking import Process
-    from orchestration.trials.locust_process import Spawn
-    from orchestration.trials.worker_protocol import Message, WorkerChannel
 
 POLL_S = 0.1
 CONNECT_TIMEOUT_S = 5.0

@@ -4,15 +4,11 @@ Only this module knows old names: whatever reads runs, scenario files or options
 first. The new names are those of version 0.2.0, unless a table says otherwise.
 """
 
-from __future__ import annotations
-
 import os
+from collections.abc import Collection, Iterable, Mapping, MutableMapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, MutableMapping
-    from pathlib import Path
+from pathlib import Path
+from typing import Any, Final
 
 SETTINGS: Final[Mapping[str, str]] = {
     "keys": "record_count",

@@ -1,9 +1,8 @@
 """The SLO and the search settings of a saturation run, as stored in its manifest."""
 
-from __future__ import annotations
-
 import math
 import random
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -17,13 +16,11 @@ from orchestration.config.thresholds import (
     parse_threshold,
 )
 from orchestration.errors import UsageError
+from orchestration.load.contract.plan import Arrivals
 from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from orchestration.config.scenario import Scenario
-    from orchestration.load.contract.plan import Arrivals
 
 OBJECTIVE_NAME: Final = "--slo"
 # Up to 1% of requests may fail, and a trial must still have enough samples for its percentile.

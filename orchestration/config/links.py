@@ -1,21 +1,16 @@
 """Links to followers as users specify them: ranges, files of round-trip times, and zones."""
 
-from __future__ import annotations
-
 import os.path
 import re
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import Link, leaders_zone, same_links
 from orchestration.config import limits
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.passwords import has_password
 from orchestration.text import count, exact, ms, series
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 ALLOWED = (
     f"{limits.DELAY_MS.range}, or a file of round-trip times. Pass one value for all followers, or "

@@ -3,11 +3,10 @@
 Options override the scenario file, which overrides environment variables and defaults.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 from orchestration.compat import renamed
 from orchestration.config import limits
@@ -25,15 +24,10 @@ from orchestration.config.thresholds import Threshold, parse_thresholds
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.address import hosts_of
-from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose, Place
 from orchestration.errors import UsageError, bad_value
 from orchestration.system import network
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from orchestration.engines.interface.spec import Place
 
 T = TypeVar("T")
 

@@ -281,7 +281,7 @@ class Scenario(LoadSettings):
         specs = (self._cluster_at(ack, k) for ack in self.acks for k in self.quorums)
         return tuple(dict.fromkeys(specs))
 
-    def cluster_of(self, trial: "PlannedTrial") -> ClusterSpec:
+    def cluster_of(self, trial: PlannedTrial) -> ClusterSpec:
         return self._cluster_at(trial.ack, trial.k)
 
     def _cluster_at(self, ack: Ack, k: int) -> ClusterSpec:
@@ -289,7 +289,7 @@ class Scenario(LoadSettings):
         is_resized = self.engine.axis == "size" and spec.attached is None
         return spec.with_followers(2 * k) if is_resized else spec
 
-    def run_of(self, trial: "PlannedTrial") -> "PlannedTrial":
+    def run_of(self, trial: PlannedTrial) -> PlannedTrial:
         """The run of the load generator that measures a trial; trials of a quick sweep share it."""
         return replace(trial, k=0) if self.is_quick else trial
 

@@ -7,12 +7,11 @@ writes, if the workload has any. A request of a custom workload is named in quot
 ``of "POST /checkout"``. Without ``at``, a threshold applies to every k of a run.
 """
 
-from __future__ import annotations
-
 import operator
 import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -27,10 +26,6 @@ from orchestration.config.quantities import (
 )
 from orchestration.errors import UsageError
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-
 
 # From best to worst: a threshold has the worst status of its checks.
 ThresholdStatus = Literal["passed", "unclear", "unknown", "breached"]

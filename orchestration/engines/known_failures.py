@@ -1,31 +1,26 @@
 """The scripts of ``quorumeter reproduce`` that send an engine's own commands to a small cluster."""
 
-from __future__ import annotations
-
 import threading
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from orchestration.analysis.links import same_links
 from orchestration.engines.base import faults, journal
 from orchestration.engines.interface.capabilities import CountsUnconfirmed
+from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.protocol import Cluster, FailoverCluster
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import Node
 from orchestration.engines.lifecycle import for_failovers, open_cluster
 from orchestration.engines.valkey import client as valkey
 from orchestration.text import count, fixed, ms
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from orchestration.engines.interface.context import ClusterContext
-    from orchestration.engines.interface.protocol import Cluster, FailoverCluster
-    from orchestration.engines.interface.status import Node
 
 
 class Observation(NamedTuple):

@@ -5,11 +5,10 @@ docs/reference/run-files.md explains its fields. A result that is not valid is n
 has the reasons. Those bare numbers are for other programs: commands read the figures.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from statistics import fmean
-from typing import TYPE_CHECKING, Any, Literal, get_args
+from typing import Any, Literal, get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -34,20 +33,15 @@ from orchestration.findings.validity import (
     with_headline,
     worst_status,
 )
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.tasks import Tasks, merged_tasks
 from orchestration.runs.records import (
     ConfigurationKey,
     TrialLatency,
+    TrialRow,
     TrialStatus,
     response_histogram,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from orchestration.load.contract.histogram import LatencyCounts
-    from orchestration.runs.records import TrialRow
-
 
 ACKS = ("memory", "fsync")
 PARITIES: tuple[ParityStatus, ...] = get_args(ParityStatus)

@@ -1,8 +1,7 @@
 """Warnings before a run: statistics that it cannot measure, and limits that it cannot meet."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from orchestration.analysis.stats import level_of, samples_for
@@ -15,8 +14,6 @@ from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.text import exact
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from orchestration.config.scenario import Scenario
 
 # Stands for all latencies: a mean needs the fewest samples, one per trial.

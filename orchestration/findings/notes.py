@@ -1,23 +1,18 @@
 """The notes on a configuration: why results are missing or doubtful, and which replicas differ."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 import msgspec
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
 from orchestration.config.thresholds import nouns_of
+from orchestration.engines.interface.replica_check import ReplicaParity
 from orchestration.findings.validity import model_of, refusal, samples_of, worst_status
 from orchestration.runs.reasons import Code, Reason, merge_reasons
+from orchestration.runs.records import TrialRow
 from orchestration.text import count, series
 from orchestration.trials.audit import excessive_send_lag
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from orchestration.engines.interface.replica_check import ReplicaParity
-    from orchestration.runs.records import TrialRow
 
 KEYS_NAMED: Final = 10
 

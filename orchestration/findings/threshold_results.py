@@ -1,8 +1,7 @@
 """Evaluates thresholds on a run's results."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Sequence
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -25,15 +24,12 @@ from orchestration.findings.stalls import share_left_out, with_stalls_ms
 from orchestration.findings.validity import has_valid_counts, with_headline
 from orchestration.findings.wording import labels, listed
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import ConfigurationKey
+from orchestration.runs.records import ConfigurationKey, TrialRow
 from orchestration.text import decimals_for, fixed, latency_decimals, series, span
 from orchestration.trials.delivery import has_kept_up
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from orchestration.findings.configurations import Configuration
-    from orchestration.runs.records import TrialRow
 
 
 # The result of all objectives of a run.

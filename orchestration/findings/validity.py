@@ -1,10 +1,9 @@
 """Decides which statistics are valid, and which of the others are upper bounds."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from functools import lru_cache
 from statistics import fmean
-from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
+from typing import Literal, NamedTuple, get_args
 
 from msgspec.structs import replace
 
@@ -16,7 +15,7 @@ from orchestration.analysis.stats import (
     level_of,
     samples_for,
 )
-from orchestration.analysis.wait import choose_wait, steady_spacing_ms
+from orchestration.analysis.wait import QuorumWait, choose_wait, steady_spacing_ms
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings.pooled import pooled
 from orchestration.runs.engines import recorded_engine
@@ -25,19 +24,13 @@ from orchestration.runs.records import (
     WRITE,
     OperationRow,
     TrialLatency,
+    TrialRow,
     TrialStatus,
     response_histogram,
 )
 from orchestration.trials.audit import FOREIGN_SHARE, generator_ms
 from orchestration.trials.delivery import has_kept_up, was_delivered
 from orchestration.trials.evidence import ERROR_SHARE, has_many_errors
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.analysis.wait import QuorumWait
-    from orchestration.runs.records import TrialRow
-
 
 # --------------------------------------------------------------------------------------------------
 # Whether a statistic of a configuration is valid. Reports and comparisons share this rule, so that

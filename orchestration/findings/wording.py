@@ -1,12 +1,13 @@
 """Describes the conditions of a run, and names its configurations."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from orchestration.config.limits import format_quorums, shown_spelling
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.unknown import (
     UNKNOWN_ACK,
     HiddenQuorum,
@@ -17,10 +18,6 @@ from orchestration.text import count, decimals_for, exact, fixed, plural, shorte
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.spec import ClusterSpec
     from orchestration.findings.configurations import Configuration, ThroughputChange
     from orchestration.runs.records import ConfigurationKey, Manifest, Run, TrialRow
 

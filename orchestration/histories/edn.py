@@ -5,19 +5,14 @@ than Python would parse EDN. The text between numbers and strings is mostly the 
 (``, :type :ok, :f :read, :value``), and is translated only once.
 """
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from typing import Any
 
 import msgspec
 
 from orchestration.histories.operation import HistoryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
 
 MAP = "{"
 """The first item of the list that stands for a map; the keys and values follow."""
@@ -63,7 +58,7 @@ def read_edn(text: str) -> tuple[Iterator[Any], bool]:
     opened = [] if _is_plainly_balanced(text) else _open_brackets(text)
     try:
         return _values(_to_json(_without_open(text, opened) if opened else text)), bool(opened)
-    except (msgspec.DecodeError, json.JSONDecodeError):
+    except msgspec.DecodeError, json.JSONDecodeError:
         raise HistoryError(_INVALID) from None
 
 

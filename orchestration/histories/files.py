@@ -1,15 +1,14 @@
 """Reads and writes files of histories. The format of a file is detected from its content."""
 
-from __future__ import annotations
-
 import codecs
 import gzip
 import re
 import sys
 import zlib
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -18,10 +17,6 @@ from orchestration.histories import jepsen
 from orchestration.histories.edn import first_value, read_edn
 from orchestration.histories.operation import History, HistoryError, Operation, excerpt
 from orchestration.input_files import HISTORY, join_chunks, within_limits
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
 
 SCHEMA = 1
 STDIN: Final = Path("-")

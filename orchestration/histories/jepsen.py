@@ -5,11 +5,10 @@ there is a field `:key`. A write of nil is a delete. Porcupine's key-value histo
 form. Jepsen's checkers ignore our additional fields `:node`, `:position` and `:final?`.
 """
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterable
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from orchestration.histories.edn import MAP, Keyword, dump_edn
 from orchestration.histories.operation import (
@@ -18,14 +17,10 @@ from orchestration.histories.operation import (
     Kind,
     Operation,
     Outcome,
+    Position,
+    Value,
     excerpt,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from orchestration.histories.operation import Position, Value
-
 
 _OUTCOMES: Final = {"ok": Outcome.OK, "fail": Outcome.FAILED, "info": Outcome.UNKNOWN}
 _TYPES: Final = {outcome: name for name, outcome in _OUTCOMES.items()}

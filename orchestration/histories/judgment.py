@@ -1,13 +1,12 @@
 """Checks a history against a consistency model: runs the checkers, and returns one verdict."""
 
-from __future__ import annotations
-
 import heapq
 import json
+from collections.abc import Sequence
 from enum import StrEnum
 from functools import partial
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -16,10 +15,13 @@ from orchestration.histories.operation import (
     LONGEST_TEXT,
     START,
     Budget,
+    Key,
     Kind,
     Operation,
     Outcome,
+    Value,
     Verdict,
+    Witness,
     shown,
 )
 from orchestration.histories.order import OrderFindings, check_order, search_versions
@@ -33,12 +35,6 @@ from orchestration.histories.sessions import (
     search_losses,
 )
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.histories.operation import Key, Value, Witness
-
 
 _MS = 1_000_000
 _FIRST = (-1,)  # the position of an initial value, unless the store reports one
@@ -248,7 +244,7 @@ def parse_value(text: str) -> Value:
     """Parse a command-line value: an integer, or a string with or without quotes."""
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return value if isinstance(value, str) or type(value) is int else text
 

@@ -1,22 +1,17 @@
 """One operation of a client, the versions that it may have seen, and its description in words."""
 
-from __future__ import annotations
-
 import json
 import math
 import zlib
 from bisect import bisect_right
 from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from itertools import accumulate
 from operator import attrgetter
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
 
 # The value of a register; None means that the key does not exist.
 Value = str | int | None

@@ -16,21 +16,22 @@ reads. The third kind needs only O(n) edges: one from each operation to the firs
 its end, and one from each start time to the next.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
+from collections.abc import Iterable, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from orchestration.histories.operation import (
     START,
     Budget,
+    Key,
     Kind,
     Operation,
+    Position,
     Verdict,
     Witness,
     acted,
@@ -39,11 +40,6 @@ from orchestration.histories.operation import (
     unwritten,
 )
 from orchestration.histories.precedence import conflicting, search_order
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from orchestration.histories.operation import Key, Position
 
 
 class OrderFindings(NamedTuple):

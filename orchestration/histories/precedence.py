@@ -9,14 +9,13 @@ so no alternative to it is tried. If each value is written once, no other write 
 the search never backtracks. Only real choices use up the budget.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -30,9 +29,6 @@ from orchestration.histories.operation import (
     Verdict,
     Versions,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 _SHRINKING_STEPS = 200_000
 

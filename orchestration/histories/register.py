@@ -5,14 +5,13 @@ Wing, 1990). A register initially has no value. Final reads are ignored, because
 have served them.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, pairwise
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -20,6 +19,7 @@ from orchestration.histories.operation import (
     LEAST_STEPS,
     STEPS_PER_OPERATION,
     Budget,
+    Key,
     Kind,
     Operation,
     Outcome,
@@ -34,12 +34,6 @@ from orchestration.histories.operation import (
     unwritten,
 )
 from orchestration.histories.order import check_order
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from orchestration.histories.operation import Key
-
 
 _SHRINKING_STEPS = 200_000
 

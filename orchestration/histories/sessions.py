@@ -1,12 +1,11 @@
 """Checks guarantees other than linearizability: session guarantees, and that no write is lost."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from itertools import takewhile
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -31,10 +30,6 @@ from orchestration.histories.operation import (
 )
 from orchestration.histories.precedence import conflicting, search_order
 from orchestration.histories.register import find_unwritten
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
 
 # --------------------------------------------------------------------------------------------------
 # Two session guarantees of Terry et al., Session Guarantees for Weakly Consistent Replicated Data

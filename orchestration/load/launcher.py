@@ -7,8 +7,6 @@ The locustfile sees USER_OPTIONS, the words of ``--locust-options``, in `sys.arg
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
 
-from __future__ import annotations
-
 import locust.main  # first, because it applies gevent's patches
 
 # isort: split
@@ -16,10 +14,11 @@ import atexit
 import logging
 import os
 import sys
+from collections.abc import Collection, Mapping, Sequence
 from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from locust.argument_parser import get_parser, parse_locustfile_option
@@ -47,10 +46,7 @@ from orchestration.load.integration.source_lines import describe, location
 from orchestration.load.integration.task_hooks import why_unschedulable
 from orchestration.load.measuring.observer import idle_lateness_ns
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    UserClasses = Mapping[str, type[locust.User]]
+type UserClasses = Mapping[str, type[locust.User]]
 
 _LOAD_OPTIONS = {
     f"--{name.replace('_', '-')}": name

@@ -2,19 +2,18 @@
 # mypy: disable-error-code="no-untyped-call"
 # Locust's `on_stop` is not typed.
 
-from __future__ import annotations
-
 import logging
 import math
 import os
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import gevent
 from gevent.event import Event
 from locust import User, events
+from locust.env import Environment
 from locust.exception import RescheduleTask
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
@@ -31,14 +30,10 @@ from orchestration.load.drivers.sql import (
 from orchestration.load.integration import hooks
 from orchestration.load.integration.missing_tasks import describe_missing_task
 from orchestration.load.integration.source_lines import describe, location
+from orchestration.load.measuring.run import Run
 from orchestration.load.sending.client import NS_PER_S, Request, now_ns
 from orchestration.load.sending.sql_client import SqlClient, Transaction
 from orchestration.load.user import KvUser  # also installs the hooks and the options of the load
-
-if TYPE_CHECKING:
-    from locust.env import Environment
-
-    from orchestration.load.measuring.run import Run
 
 __all__ = ["SqlUser"]
 
@@ -203,7 +198,7 @@ class _Participant:
         try:
             try:
                 task(user)
-            except (RescheduleTask, gevent.Timeout):
+            except RescheduleTask, gevent.Timeout:
                 pass
             except DriverError as error:  # its transaction has recorded it
                 if error.code not in self._logged_codes:

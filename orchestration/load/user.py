@@ -1,8 +1,7 @@
 """The base of all Locust scenarios: a subclass of `KvUser` defines its next request."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, ClassVar
+from collections.abc import Iterable, Mapping
+from typing import ClassVar
 
 import locust
 from locust import User, task
@@ -19,12 +18,8 @@ from orchestration.load.contract.workload import (
 )
 from orchestration.load.drivers.base import DriverError, Read, Write
 from orchestration.load.integration import hooks
+from orchestration.load.measuring.run import Run
 from orchestration.load.sending.client import Request, Series
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from orchestration.load.measuring.run import Run
 
 __all__ = ["KvUser", "Request"]  # what a scenario imports
 

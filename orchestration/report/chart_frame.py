@@ -6,9 +6,8 @@ exactly what the image shows.
 """
 # ruff: noqa: PLC0415 - see report/charts.py
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from orchestration.report.charts import GREY, POINTS_PER_INCH, WIDTH_INCHES, text_inches
@@ -16,8 +15,6 @@ from orchestration.report.markup import printable
 from orchestration.text import shortened
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.artist import Artist
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure

@@ -1,8 +1,7 @@
 """Places labels within a chart, so that they cover neither each other nor the data."""
 # ruff: noqa: PLC0415 - see report/charts.py
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
@@ -10,8 +9,6 @@ import numpy as np
 from orchestration.report.charts import GREY, POINTS_PER_INCH, text_inches
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
     from matplotlib.lines import Line2D
     from matplotlib.transforms import Bbox

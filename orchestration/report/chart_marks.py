@@ -1,21 +1,16 @@
 """Draws marked figures, and explains their marks in a chart's key."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from math import nan
 from typing import TYPE_CHECKING, Any, Final
 
-from orchestration.findings.figure import NOT_MEASURED, TOO_HIGH, TOO_LOW, UNRELIABLE
+from orchestration.findings.figure import NOT_MEASURED, TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.report.chart_frame import add_note, explain
 from orchestration.report.charts import GREY, INTERVAL_LABEL
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
-
-    from orchestration.findings.figure import Figure
 
 MEANINGS: Final = {
     TOO_HIGH: "upper bound (the machine was busy)",

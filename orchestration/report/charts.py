@@ -10,12 +10,12 @@ import must be that of `_import_matplotlib`, which ignores the user's settings.
 """
 # ruff: noqa: PLC0415 - see above
 
-from __future__ import annotations
-
 import io
 import os
 import sys
 import warnings
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Executor
 from contextlib import chdir, contextmanager, nullcontext
 from functools import lru_cache
 from importlib import import_module
@@ -26,19 +26,15 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from orchestration.analysis import stats
+from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.report.markup import printable
 from orchestration.system.files import MADE_BY
 from orchestration.text import exact
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from concurrent.futures import Executor
-
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
     from matplotlib.typing import RcKeyType
-
-    from orchestration.load.contract.histogram import LatencyCounts
 
 BLUE = "#0072B2"
 VERMILLION = "#C25500"

@@ -5,14 +5,11 @@ Markdown. All strings are plain text with optional code spans. Include a user's 
 ``markup.literal``, and a command with ``markup.code``.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-
     from matplotlib.figure import Figure
 
     from orchestration.report.bars import Bars

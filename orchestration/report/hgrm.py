@@ -1,19 +1,12 @@
 """``*.hgrm``: a histogram's percentile distribution in ms, as HdrHistogram's plotter reads it."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS, filled_buckets
-from orchestration.load.contract.histogram import SIGNIFICANT_BITS, WIDTHS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.histogram import SIGNIFICANT_BITS, WIDTHS, LatencyCounts
 
 # Lines until the distance to 100% has halved, such as from 90 to 95; the default of HdrHistogram.
 TICKS_PER_HALF_DISTANCE = 5

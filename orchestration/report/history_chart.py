@@ -1,28 +1,23 @@
 """Draws operations of a history as bars, with a line for each process."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Sequence
 from itertools import product
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS
-from orchestration.histories.operation import Outcome, did, printable, shown
+from orchestration.histories.operation import Operation, Outcome, did, printable, shown
 from orchestration.report import charts
 from orchestration.report.chart_frame import add_note, explain, frame
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
 from orchestration.text import decimals_apart, fixed
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
     from matplotlib.transforms import Bbox
-
-    from orchestration.histories.operation import Operation
 
 MOST_TICKS = 6
 LINE_INCHES = 0.3

@@ -4,19 +4,14 @@ As in JUnit, a failure is a bad result, and an error means that there is no resu
 attributes are valid in both schemas in use: Jenkins' ``junit-10.xsd``, and the older one of Ant.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, NamedTuple
 from xml.etree import ElementTree as ET
 
 from orchestration.findings.wording import differing
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from typing import Any, Literal
-
-    Fault = Literal["failure", "error", "skipped"]
+type Fault = Literal["failure", "error", "skipped"]
 
 # The older schema requires a host name, and this one if the host is unknown.
 HOST = "localhost"

@@ -1,18 +1,14 @@
 """Explains the marks of figures."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from orchestration.findings.figure import NOT_MEASURED, TOO_HIGH, TOO_LOW, UNRELIABLE, Figure
 from orchestration.report.document import Caution
 from orchestration.report.markup import literal
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 DIRECTIONS: Final = {
     TOO_HIGH: "an upper bound",

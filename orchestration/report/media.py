@@ -1,9 +1,8 @@
 """A document in each medium: on the console, as HTML and as Markdown."""
 
-from __future__ import annotations
-
 import re
 import textwrap
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from html import unescape
 from itertools import zip_longest
@@ -12,22 +11,29 @@ from typing import TYPE_CHECKING, NamedTuple
 from markupsafe import Markup, escape
 from msgspec.json import encode
 from rich import box
+from rich.console import Console
 from rich.measure import Measurement
 from rich.table import Table as RichTable
 from rich.text import Text
 
 from orchestration.report.bars import Bars, bar_lines, room_for
-from orchestration.report.document import Chart, Curves, Prose, Section, Table
+from orchestration.report.document import (
+    Block,
+    Chart,
+    Column,
+    Curves,
+    Document,
+    Prose,
+    Result,
+    Section,
+    Table,
+    Tone,
+)
 from orchestration.report.markup import code, fence, literal, printable, spans, split_first_sentence
 from orchestration.system.messages import print_message, print_unbroken
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
     from jinja2 import Environment
-    from rich.console import Console
-
-    from orchestration.report.document import Block, Column, Document, Result, Tone
 
 
 # --------------------------------------------------------------------------------------------------

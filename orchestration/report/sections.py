@@ -1,13 +1,12 @@
 """The blocks that several kinds of reports share: status, settings, thresholds, all trials."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from orchestration import shell
 from orchestration.findings import wording
-from orchestration.findings.configurations import PARITIES
+from orchestration.findings.configurations import PARITIES, Configuration
 from orchestration.findings.validity import TRIAL_STATUSES
 from orchestration.report.charts import quorum_colour
 from orchestration.report.document import (
@@ -15,22 +14,17 @@ from orchestration.report.document import (
     Column,
     Curves,
     Judgement,
+    Point,
     Prose,
     Table,
+    Tone,
     words,
 )
 from orchestration.report.markup import code, literal
 from orchestration.report.settings import describe, flattened
 from orchestration.runs.folder import LOCUST_PAGE
+from orchestration.runs.records import Run, TrialSecond
 from orchestration.text import ABSENT, fixed, plural, shortened
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from orchestration.findings.configurations import Configuration
-    from orchestration.report.document import Point, Tone
-    from orchestration.runs.records import Run, TrialSecond
-
 
 VERDICTS: Mapping[str, tuple[str, Tone]] = {
     "valid": ("valid", "good"),

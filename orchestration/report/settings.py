@@ -1,8 +1,7 @@
 """Names and formats the settings of a run for people to read."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Mapping
 from dataclasses import fields
 from pathlib import PureWindowsPath
 from typing import TYPE_CHECKING, Any, Final
@@ -15,8 +14,6 @@ from orchestration.runs.engines import recorded_engine
 from orchestration.text import exact, ms, span
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from orchestration.runs.records import Manifest
 
 # The label and the unit of each setting whose name does not explain itself.

@@ -235,7 +235,7 @@ def _why_not_ready(host: str) -> str | None:
             verify=False,  # noqa: S501 - a local server signs its own certificate
         ) as response:
             status = response.status_code
-    except (httpx.HTTPError, httpx.InvalidURL):
+    except httpx.HTTPError, httpx.InvalidURL:
         return "it accepts connections, but sends no HTTP response"
     return f"it responds with status {status}" if status in NOT_READY else None
 

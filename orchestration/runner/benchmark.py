@@ -1,19 +1,19 @@
 """Sets up and runs a benchmark: a run that measures trials, as `sweep` and `saturate` do."""
 
-from __future__ import annotations
-
 import math
 import os
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from orchestration.config import limits
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
-from orchestration.config.scenario import records_bytes, written_bytes
+from orchestration.config.scenario import PlannedTrial, Scenario, records_bytes, written_bytes
 from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.unknown import (
     UNKNOWN_ACK,
 )
@@ -31,31 +31,26 @@ from orchestration.runner.clusters import (
     resolve_cluster,
 )
 from orchestration.runner.lifecycle import ActiveRun
-from orchestration.runner.measurement import Measurement
+from orchestration.runner.measurement import Measurement, TrialSchedule
+from orchestration.runner.output import OutputOptions
 from orchestration.runner.progress import make_progress
+from orchestration.runner.trial_table import TrialTable
 from orchestration.runs.folder import SCHEMA, SWEEP
 from orchestration.runs.timeline import gather_timelines
 from orchestration.system import processes
 from orchestration.system.cores import Cores, divide_cores
+from orchestration.system.interrupt import SignalGuard
 from orchestration.system.machine import usable_memory
 from orchestration.system.terminal import make_console, print_note, print_problem
 from orchestration.trials import pgbench
-from orchestration.trials.locust import locust_environment, make_runner, secret_variables
+from orchestration.trials.locust import (
+    TrialRunner,
+    locust_environment,
+    make_runner,
+    secret_variables,
+)
 from orchestration.trials.locust_process import locust_spawner
 from orchestration.trials.workers import Workers
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from contextlib import AbstractContextManager
-
-    from orchestration.config.scenario import PlannedTrial, Scenario
-    from orchestration.engines.interface.protocol import Cluster
-    from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.runner.measurement import TrialSchedule
-    from orchestration.runner.output import OutputOptions
-    from orchestration.runner.trial_table import TrialTable
-    from orchestration.system.interrupt import SignalGuard
-    from orchestration.trials.locust import TrialRunner
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,21 +1,21 @@
 """Measures the trials of a benchmark on its clusters, in the order of a `TrialSchedule`."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
 from orchestration.analysis.catch_up import mean_catch_up_ms
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
 from orchestration.compat import renamed
-from orchestration.config.scenario import BURN_IN
+from orchestration.config.scenario import BURN_IN, PlannedTrial, Scenario
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import (
     DescribesQuorum,
@@ -25,52 +25,43 @@ from orchestration.engines.interface.capabilities import (
     positions_of,
     quorum_setting_of,
 )
+from orchestration.engines.interface.protocol import Cluster
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import ClusterInfo
 from orchestration.errors import CleanupError, ClusterError, QuorumeterError, TooFewFollowersError
+from orchestration.load.contract.behavior import Behavior
 from orchestration.load.contract.first_failures import FirstFailure
+from orchestration.load.contract.results import TimelineRow, TrialResult
+from orchestration.runner.clusters import ClusterGroup
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.forecast import Forecast, LoadClock
-from orchestration.runner.lifecycle import now
+from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.load_notices import LoadNotices
 from orchestration.runner.measured_application import MeasuredApplication
+from orchestration.runner.outcome import RunOutcome
+from orchestration.runner.progress import Progress
 from orchestration.runner.readiness import Readiness
 from orchestration.runner.task_needs import TaskNeeds
 from orchestration.runs.folder import timestamp
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import Recovery
+from orchestration.runs.records import LastWrite, Recovery, TrialRow
 from orchestration.system.interrupt import Interrupted
 from orchestration.text import count, plural
 from orchestration.trials.last_write import LastWriteWatch
 from orchestration.trials.locust import (
     LoadgenError,
     LostWorkerError,
+    TrialRunner,
     UnfitWorkerError,
     own_exit_code,
 )
 from orchestration.trials.row import append_row, at_quorum, empty_result, trial_row, with_reason
 from orchestration.trials.waits import TrialWaits
-from orchestration.trials.watch import TrialWatch, compare_after
+from orchestration.trials.watch import Observations, TrialWatch, compare_after
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from orchestration.analysis.guarantees import QuorumSetting
-    from orchestration.config.scenario import PlannedTrial, Scenario
-    from orchestration.engines.interface.protocol import Cluster
-    from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.engines.interface.status import ClusterInfo
-    from orchestration.load.contract.behavior import Behavior
-    from orchestration.load.contract.results import TimelineRow, TrialResult
-    from orchestration.runner.clusters import ClusterGroup
-    from orchestration.runner.lifecycle import ActiveRun
-    from orchestration.runner.outcome import RunOutcome
-    from orchestration.runner.progress import Progress
-    from orchestration.runs.records import LastWrite, TrialRow
-    from orchestration.trials.locust import TrialRunner
-    from orchestration.trials.watch import Observations
-
-    TrialSchedule = Callable[["Measurement"], None]
-    """Measures one trial after the other, while the clusters run."""
+type TrialSchedule = Callable[["Measurement"], None]
+"""Measures one trial after the other, while the clusters run."""
 
 
 WATCH_INTERVAL_S = 5.0

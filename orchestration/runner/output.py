@@ -1,15 +1,16 @@
 """Writes and prints what a command produces: plans, reports, and pages about several runs."""
 
-from __future__ import annotations
-
 import filecmp
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from orchestration.errors import ExitCode
+from orchestration.report.document import Document
 from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
+from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import OUT_REMEDY, to_json
 from orchestration.runs.latest import CHART_FILE, COPIED, PERF_SUMMARY_FILE, publish
@@ -23,13 +24,6 @@ from orchestration.system.terminal import (
     print_path,
     print_problem,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
-
-    from orchestration.report.document import Document
-    from orchestration.runner.outcome import RunOutcome
 
 PAGE = "report.html"
 MEMO = "summary.md"

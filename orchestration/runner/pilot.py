@@ -1,35 +1,28 @@
 """The pilot of a sweep: short trials that find a rate with valid results, if the user gave none."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from orchestration.analysis.pilot import LIMIT, Step, decide
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.config.goal import requests_needed
-from orchestration.config.request import DEFAULT_DURATION_S
-from orchestration.config.scenario import BURN_IN, burn_ins, plan
+from orchestration.config.request import DEFAULT_DURATION_S, SweepRequest
+from orchestration.config.scenario import BURN_IN, PlannedTrial, Scenario, burn_ins, plan
 from orchestration.findings.causes import separating_delay, usable_cores
 from orchestration.findings.foreseen import link_waits
 from orchestration.findings.validity import is_at_most_slowed
 from orchestration.runner.burn_in import run_burn_in
+from orchestration.runner.measurement import Measurement
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
+from orchestration.runs.records import TrialRow
 from orchestration.system.machine import machine
 from orchestration.text import exact, series
 from orchestration.trials.audit import FOREIGN_SHARE, contention_strain, generator_share
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.config.request import SweepRequest
-    from orchestration.config.scenario import PlannedTrial, Scenario
-    from orchestration.runner.measurement import Measurement
-    from orchestration.runs.records import TrialRow
 
 LOWER_RATES_PER_S: Final = (130.0, 60.0, 25.0, 10.0)
 LONGEST_TRIAL_S: Final = 10.0

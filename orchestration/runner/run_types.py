@@ -5,16 +5,16 @@ To add a type, add its folder to ``commands``, with a `RunType` named ``RUN_TYPE
 their ``manifest.json``.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from pathlib import Path
+from typing import Any, Generic, TypeVar
 
-from orchestration.errors import UsageError
+from orchestration.errors import ExitCode, UsageError
 from orchestration.report import junit
-from orchestration.report.document import Caution, Judgement
+from orchestration.report.document import Caution, Document, Judgement
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages
 from orchestration.runner.index import url_of_index
@@ -22,13 +22,6 @@ from orchestration.runs import folder
 from orchestration.runs.records import read_manifest
 from orchestration.system.files import replace_file, suggesting
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from orchestration.errors import ExitCode
-    from orchestration.report.document import Document
 
 RUN_TYPES = [
     folder.SWEEP,

@@ -137,7 +137,7 @@ def run_type_name(run_dir: Path) -> str:
     """
     try:
         manifest = read_json(run_dir / "manifest.json", RUN_DOCUMENT, dict)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return SWEEP
     goal = manifest.get("saturation")
     if isinstance(goal, dict) and isinstance(goal.get("objective"), str):

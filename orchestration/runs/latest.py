@@ -143,7 +143,7 @@ def _replace_latest(latest: Path, run_dir: Path) -> None:
         # Links are not resolved: `_is_own` recognizes only a target below the root.
         target = os.path.relpath(run_dir, latest.parent)
         new.symlink_to(target, target_is_directory=True)
-    except (OSError, NotImplementedError):
+    except OSError, NotImplementedError:
         shutil.copytree(run_dir, new)
         (new / COPY_MARK).touch()
     if _is_copy(latest):

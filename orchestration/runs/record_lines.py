@@ -20,7 +20,7 @@ def read_records(path: Path, record_type: Any) -> Iterator[Any]:
             except (msgspec.MsgspecError, ValueError, RecursionError) as problem:
                 if line.endswith(b"\n"):
                     raise damaged_line(path, line_number, problem) from problem
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     except FileLimitError as problem:
         raise UsageError(why_unreadable(path, problem)) from problem

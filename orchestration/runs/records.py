@@ -145,10 +145,10 @@ class ConfigurationKey(msgspec.Struct, frozen=True):
     users: int | None
     k: int
 
-    def at(self, k: int) -> "ConfigurationKey":
+    def at(self, k: int) -> ConfigurationKey:
         return replace(self, k=k)
 
-    def or_ack(self, ack: str) -> "ConfigurationKey":
+    def or_ack(self, ack: str) -> ConfigurationKey:
         """Return the key with this ack if it has none."""
         return self if self.ack else replace(self, ack=ack)
 
@@ -619,7 +619,7 @@ def _read_timeline(path: Path) -> list[TrialSecond]:
     try:
         lines = codecs.iterdecode(read_lines(path, RUN_RECORDS), "utf-8-sig")
         return [msgspec.convert(row, TrialSecond, strict=False) for row in csv.DictReader(lines)]
-    except (OSError, ValueError, csv.Error):
+    except OSError, ValueError, csv.Error:
         return []
 
 

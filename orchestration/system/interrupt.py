@@ -92,7 +92,7 @@ class SignalGuard:
             self._is_urgent = True
         self._raise_if_due()
 
-    def _on_unraisable(self, error: "sys.UnraisableHookArgs") -> None:
+    def _on_unraisable(self, error: sys.UnraisableHookArgs) -> None:
         """Python discards an exception in a finalizer, and later signals would then be ignored."""
         if isinstance(error.exc_value, Interrupted):
             threading.Thread(target=self._resend, daemon=True).start()

@@ -1,7 +1,5 @@
 """What measurements depend on: the machine, its limits, and versions of packages."""
 
-from __future__ import annotations
-
 import hashlib
 import platform
 import sys

@@ -1,7 +1,5 @@
 """Ports of this machine, and the addresses of nodes."""
 
-from __future__ import annotations
-
 import errno
 import secrets
 import socket

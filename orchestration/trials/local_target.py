@@ -40,7 +40,7 @@ def server_pids(urls: Iterable[str], engine: Engine) -> dict[str, int]:
         return {}
     try:
         sockets = network.connections("tcp")
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return {}
     listening = [sock for sock in sockets if sock.status == psutil.CONN_LISTEN and sock.laddr]
     pids = {}

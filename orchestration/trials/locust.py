@@ -353,7 +353,7 @@ def own_exit_code(folder: Path) -> int:
     """Return the exit code that a user's locustfile set in the run that wrote to this folder."""
     try:
         return int((folder / EXIT_CODE_FILE).read_text(encoding="ascii"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

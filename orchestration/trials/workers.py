@@ -167,7 +167,7 @@ class Workers:
             self._server.settimeout(POLL_S)
         return self._server
 
-    def _start_local_worker(self, server: socket.socket) -> "_Child":
+    def _start_local_worker(self, server: socket.socket) -> _Child:
         host, port = server.getsockname()
         command = [sys.executable, "-m", "orchestration", "worker", f"{host}:{port}"]
         log_path = self._folder / f"worker{len(self._children)}.log"
@@ -194,7 +194,7 @@ class Workers:
                 )
                 channel.send(Refusal(reason))
                 self._say(reason)
-        except (ChannelError, TimeoutError):
+        except ChannelError, TimeoutError:
             pass  # the peer is not a worker, or has disconnected
         channel.close()
 

@@ -4,11 +4,11 @@ Absolute results apply only to the machine that measured them. Ratios between ca
 likely to hold on other machines.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
-from typing import TYPE_CHECKING, NamedTuple, NoReturn
+from collections.abc import Callable, Mapping, Sequence
+from types import FrameType
+from typing import NamedTuple, NoReturn
 
 from rich.console import Console
 
@@ -34,10 +34,6 @@ from tests.bench.storage import measure_storage
 from tests.bench.store import why_unavailable
 from tests.bench.tree import find_commit
 from tests.bench.versus import measure_etcd, measure_redis
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from types import FrameType
 
 LEAST_ROUNDS = 3
 # --against computes confidence intervals, which need more rounds than a median does. Each of its

@@ -4,36 +4,28 @@ Each round measures both versions on new clusters, so the confidence intervals i
 between cluster starts. The order alternates, so that a gradual slowdown affects both equally.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import statistics
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
 
 import psutil
+from rich.table import Table
 
 from orchestration.compat.renamed import rows_path
+from orchestration.engines.kv.local import LocalKvCluster
 from orchestration.text import ABSENT
 from tests.bench.command import run_quorumeter
-from tests.bench.part import new_table
+from tests.bench.part import Bench, new_table
 from tests.bench.ratios import by_figure, paired_ratio, verdict
 from tests.bench.store import require_replicas, run_store
-from tests.bench.tree import check_out, this_tree
+from tests.bench.tree import Tree, check_out, this_tree
+from tests.bench.turns import LoadResult
 from tests.bench.workload import get_one, puts, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from pathlib import Path
-
-    from rich.table import Table
-
-    from orchestration.engines.kv.local import LocalKvCluster
-    from tests.bench.part import Bench
-    from tests.bench.tree import Tree
-    from tests.bench.turns import LoadResult
 
 CONNECTIONS = 64
 IN_MEMORY = {"followers": 5, "write_quorum": 3}

@@ -3,19 +3,14 @@
 The naive store reads ``FOLLOWERS`` (comma-separated URLs) and ``QUORUM`` from the environment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
-from typing import TYPE_CHECKING
 
 import httpx
 from fastapi import FastAPI
 from pydantic import BaseModel
-
-if TYPE_CHECKING:
-    from starlette.types import Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
 HEADERS = [(b"content-type", b"application/json"), (b"content-length", b"2")]
 

@@ -1,16 +1,11 @@
 """Runs the ``quorumeter`` command in a subprocess, as a user would."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from pathlib import Path
 
 from tests.bench.tree import ROOT, Tree
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
 
 # Exit code 2 means that the run finished but withheld some results. The others are still usable.
 FINISHED_CODES = (0, 2)

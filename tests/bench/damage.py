@@ -4,27 +4,21 @@ Entries are committed one by one, the files are copied as a crash would leave th
 copy is flipped or its end is cut off, and a process of its own opens it.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import random
 import shutil
 from collections import Counter
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import NamedTuple
 
 from rich.table import Table
 
-from tests.bench.engines import ENTRY, Lmdb, RocksSyncWrite, Sqlite, has_lmdb
+from tests.bench.engines import ENTRY, Lmdb, RocksSyncWrite, Sqlite, Store, has_lmdb
+from tests.bench.part import Bench
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from multiprocessing.connection import Connection
-    from pathlib import Path
-
-    from tests.bench.engines import Store
-    from tests.bench.part import Bench
-
-    Damage = Callable[[bytearray, int, random.Random], None]
+type Damage = Callable[[bytearray, int, random.Random], None]
 
 ENTRIES = 10
 ATTEMPTS = 100

@@ -4,28 +4,23 @@ A single client sends writes back to back, alternately through the load generato
 reference client.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from orchestration.analysis.stats import describe_ms
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.trials.locust import LocustRun, run_locust
 from tests.bench import native
 from tests.bench.native import Target
+from tests.bench.part import Bench
 from tests.bench.store import run_engine, why_unavailable
 from tests.bench.turns import LoadResult, median_p50_ms, take_turns, turns_table
 from tests.bench.workload import KEYS, VALUE_BYTES
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from orchestration.engines.interface.engine import Engine
-    from tests.bench.part import Bench
 
 WRITE_QUORUMS = (0, 1)
 WARMUP_S = 1.0

@@ -4,8 +4,6 @@ strace watches the leader and a follower that each write needs while one client 
 counts for a write if it began and ended between the write's request and its answer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
@@ -13,21 +11,17 @@ import re
 import signal
 import subprocess
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from rich.table import Table
 
 from orchestration.engines.interface.polling import wait_until
+from tests.bench.part import Bench
 from tests.bench.store import run_store
 from tests.bench.workload import KEYS, puts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.bench.part import Bench
 
 FOLLOWERS = 2
 WRITES = 200

@@ -1,21 +1,18 @@
 """Embedded engines as the part ``storage`` measures them: each commits some entries durably."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sqlite3
 import struct
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol, cast
 
 from tests.features import HAS_DISK
 
 if HAS_DISK:
     from rocksdict import DBRecoveryMode, Options, Rdict, WriteBatch, WriteOptions
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from pathlib import Path
+from collections.abc import Callable, Iterable
+from pathlib import Path
 
 ENTRY_BYTES = 120
 LMDB_MAP_BYTES = 1 << 30

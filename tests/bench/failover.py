@@ -4,23 +4,17 @@ All followers are up to date when the leader is killed. Failure detection and an
 to this time.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
-from typing import TYPE_CHECKING
 
 import httpx
 import psutil
 
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.kv.client import NodeClient
-from tests.bench.part import new_table
+from tests.bench.part import Bench, new_table
 from tests.bench.store import run_store
 from tests.bench.workload import fill
-
-if TYPE_CHECKING:
-    from tests.bench.part import Bench
 
 FOLLOWERS, WRITE_QUORUM = 3, 2
 FEW_KEYS, MANY_KEYS = 10_000, 1_000_000

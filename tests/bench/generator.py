@@ -3,15 +3,14 @@
 The nodes and the load generator share this machine, as they do in a local sweep.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import statistics
 import sys
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from orchestration.analysis.stats import describe_ms
 from orchestration.config.custom_workload import CustomWorkload
@@ -19,15 +18,10 @@ from orchestration.load.contract.plan import LoadPlan
 from orchestration.system import processes
 from orchestration.text import fixed
 from orchestration.trials.locust import LocustRun, run_locust
-from tests.bench.part import new_table
+from tests.bench.part import Bench, new_table
 from tests.bench.store import run_store
 from tests.bench.workload import puts, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from tests.bench.part import Bench
 
 USERS = 16
 WARMUP_S = 2

@@ -3,34 +3,28 @@
 All clusters run at once and take turns, so that a machine that becomes slower meets all of them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import statistics
 from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import httpx
 import psutil
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from rich.table import Table
 
+from orchestration.engines.kv.local import LocalKvCluster
 from orchestration.report import charts as report_charts
 from orchestration.report.chart_frame import add_note, frame
 from orchestration.text import exact
+from tests.bench.part import Bench
 from tests.bench.store import require_replicas, run_store
 from tests.bench.workload import fill, spread_puts, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from orchestration.engines.kv.local import LocalKvCluster
-    from tests.bench.part import Bench
 
 CHART = Path("docs/store/growth.png")
 # A larger deviation from linear growth is highlighted.

@@ -4,22 +4,16 @@ A million operations of 200 clients on 1,000 keys, of which 300,000 are writes w
 knows; all else is correct.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import statistics
 import sys
 import time
 from heapq import heapreplace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
+from tests.bench.part import Bench
 from tests.bench.wrk import run_with_usage
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.bench.part import Bench
 
 OPERATIONS, CLIENTS, KEYS = 1_000_000, 200, 1_000
 WRITES, UNKNOWN = 0.5, 0.6

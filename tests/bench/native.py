@@ -3,8 +3,6 @@
 Each connection sends a write, waits for the response, and then sends the next write.
 """
 
-from __future__ import annotations
-
 import csv
 import os
 import random
@@ -14,9 +12,11 @@ import selectors
 import socket
 import statistics
 import time
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
 import psycopg
@@ -30,10 +30,6 @@ from orchestration.load.drivers.nats import subject_of
 from tests.bench.turns import LoadResult
 from tests.bench.workload import KEYS, VALUE_BYTES, etcd_puts, keys, puts, value, write_requests
 from tests.bench.wrk import run_timed, run_wrk
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from pathlib import Path
 
 TIMEOUT_S = 5.0
 RECEIVE_BYTES = 4096

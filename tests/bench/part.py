@@ -1,24 +1,18 @@
 """The context in which each part of the benchmark runs, and checks of the machine."""
 
-from __future__ import annotations
-
 import contextlib
 import platform
 import shutil
 import tempfile
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import psutil
+from rich.console import Console
 from rich.table import Table
 
 from orchestration.text import count, exact, fixed, series
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rich.console import Console
 
 IN_MEMORY = {"ramfs", "tmpfs"}
 

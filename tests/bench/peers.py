@@ -3,28 +3,22 @@
 All sides send the same writes back to back to a single node, and record every latency.
 """
 
-from __future__ import annotations
-
 import secrets
 import statistics
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.kv import KV
 from orchestration.engines.postgres import POSTGRES
 from orchestration.text import count, fixed
 from tests.bench import native
 from tests.bench.drivers import OURS, run_trial
 from tests.bench.native import Target
+from tests.bench.part import Bench
 from tests.bench.store import run_engine, why_unavailable
-from tests.bench.turns import take_turns, turns_table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from orchestration.engines.interface.engine import Engine
-    from tests.bench.part import Bench
-    from tests.bench.turns import LoadResult
+from tests.bench.turns import LoadResult, take_turns, turns_table
 
 CLIENTS = (1, 16)
 

@@ -1,25 +1,18 @@
 """Parts ``theory`` and ``links``: measured latencies compared with predicted ones."""
 
-from __future__ import annotations
-
 import json
 import secrets
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.runs.records import read_manifest, read_run
+from orchestration.runs.records import TrialRow, read_manifest, read_run
 from orchestration.text import fixed
 from tests.bench.command import run_quorumeter
-from tests.bench.part import new_table
+from tests.bench.part import Bench, new_table
 from tests.bench.store import why_unavailable
 from tests.orchestration.analysis.bands import standard_errors, tail_of
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.runs.records import TrialRow
-    from tests.bench.part import Bench
 
 FOLLOWERS, MAX_DELAY_MS, RATE_PER_S = 5, 100, 100
 # At this low rate, a trial must be longer than other measurements to have enough samples.

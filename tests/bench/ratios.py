@@ -1,14 +1,9 @@
 """Compares two alternately measured candidates: a ratio per metric, with its interval."""
 
-from __future__ import annotations
-
 import math
 import statistics
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 # All intervals of one table hold at once with this much.
 CONFIDENCE = 0.95

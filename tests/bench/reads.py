@@ -1,25 +1,18 @@
 """Part ``reads``: read throughput of a single node, and of a follower under write load."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from orchestration.engines.kv.client import NodeClient
+from orchestration.engines.kv.local import LocalKvCluster
+from tests.bench.part import Bench
 from tests.bench.store import require_replicas, run_store
-from tests.bench.turns import median_rate_per_s, take_turns, turns_table
+from tests.bench.turns import LoadResult, Results, median_rate_per_s, take_turns, turns_table
 from tests.bench.workload import get_one, keys, puts, value, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from orchestration.engines.kv.local import LocalKvCluster
-    from tests.bench.part import Bench
-    from tests.bench.turns import LoadResult, Results
 
 CONNECTIONS = 64
 # Readers and writers share the machine's cores, so more readers would starve the writes.

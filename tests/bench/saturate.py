@@ -4,22 +4,17 @@ wrk uses very little CPU, so its throughput approximates the store's capacity on
 search gets less, because its load generator competes with the nodes for the same cores.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import time
 from collections import defaultdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.bench.command import run_quorumeter
-from tests.bench.part import new_table
+from tests.bench.part import Bench, new_table
 from tests.bench.store import run_store
 from tests.bench.workload import puts, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from tests.bench.part import Bench
 
 FOLLOWERS = 5
 WRITE_QUORUMS = (0, 3)

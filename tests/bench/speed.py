@@ -1,24 +1,24 @@
 """Parts ``start`` and ``speed``: startup time and in-memory write performance of six nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
 import statistics
 import sys
 import time
+from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from orchestration.engines.interface.polling import wait_until
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from orchestration.text import count
-from tests.bench.part import new_table
+from tests.bench.part import Bench, new_table
 from tests.bench.store import require_replicas, run_store
 from tests.bench.tree import ROOT
 from tests.bench.turns import (
+    Results,
     count_successes,
     median_p50_ms,
     median_rate_per_s,
@@ -27,13 +27,6 @@ from tests.bench.turns import (
 )
 from tests.bench.workload import puts, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.bench.part import Bench
-    from tests.bench.turns import Results
 
 FOLLOWERS, WRITE_QUORUM = 5, 3
 CONNECTIONS = 64

@@ -1,28 +1,21 @@
 """Part ``storage``: the latency of a durable commit, and its effect on other threads."""
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import threading
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rich.table import Table
 
-from tests.bench.engines import ENTRY_BYTES, engines, has_lmdb
+from tests.bench.engines import ENTRY_BYTES, Engine, engines, has_lmdb
+from tests.bench.part import Bench
 from tests.campaigns.client import new_event_loop
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from tests.bench.engines import Engine
-    from tests.bench.part import Bench
-
-    Measure = Callable[[Engine, int], float]
+type Measure = Callable[[Engine, int], float]
 
 SIZES = (1, 16, 128)
 COMMITS = 400

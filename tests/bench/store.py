@@ -1,23 +1,17 @@
 """Starts the clusters under test, and checks that they contain every acknowledged write."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from orchestration.engines.base.programs import availability
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import find
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.local import LocalKvCluster
 from tests.orchestration.clusters import cluster_of, described
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from pathlib import Path
-
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.protocol import Cluster
 
 
 @contextlib.contextmanager

@@ -1,7 +1,5 @@
 """Two checkouts of the project: this tree, and one of a revision in a temporary folder."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

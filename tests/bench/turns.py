@@ -1,21 +1,15 @@
 """Measures several candidates alternately under the same load, and reports the medians."""
 
-from __future__ import annotations
-
 import statistics
 import time
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 import psutil
+from rich.table import Table
 
 from orchestration.text import fixed
 from tests.bench.part import new_table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from rich.table import Table
 
 # The machine counts as idle if it uses at most this fraction of its CPU capacity.
 REST_SHARE = 0.1

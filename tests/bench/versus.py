@@ -1,17 +1,18 @@
 """Parts ``etcd`` and ``redis``: durable writes of the built-in store and of established stores."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.valkey import REDIS
 from orchestration.engines.valkey import client as valkey
 from orchestration.text import count
 from tests.bench.native import Target, set_and_wait_concurrently
+from tests.bench.part import Bench
 from tests.bench.store import require_replicas, run_engine, run_store
 from tests.bench.turns import (
+    LoadResult,
+    Results,
     count_successes,
     median_p50_ms,
     median_rate_per_s,
@@ -20,12 +21,6 @@ from tests.bench.turns import (
 )
 from tests.bench.workload import BATCH_OPERATIONS, batches, etcd_puts, puts, write_requests
 from tests.bench.wrk import run_wrk
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tests.bench.part import Bench
-    from tests.bench.turns import LoadResult, Results
 
 CONNECTIONS = 64
 BUILT_IN = "Built-in store"

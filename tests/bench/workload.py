@@ -1,16 +1,12 @@
 """The benchmark's requests. Every store receives the same keys and values."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random
 import string
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
 
 KEYS = 1000
 KEY_BYTES = 16

@@ -1,17 +1,15 @@
 """Runs Debian's wrk, a load generator in C, against one URL on this machine."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.bench.turns import LoadResult
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
     from resource import struct_rusage
 
 UNITS_MS = {"us": 0.001, "ms": 1.0, "s": 1000.0}

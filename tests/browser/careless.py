@@ -4,18 +4,12 @@ It is the real node, but the headers that it checks are hidden from it, and its 
 origin to read them.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import uvicorn
 from starlette.middleware.cors import CORSMiddleware
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from kv_app.server.app import create_app
 from kv_app.settings import Settings
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
 
 HIDDEN = {b"origin", b"host", b"content-type"}
 

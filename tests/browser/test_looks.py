@@ -1,7 +1,5 @@
 """Measures the layout of a page in a browser."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -3,8 +3,6 @@
 The same pages reach everything of a node that believes them, so each attempt is known to be one.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools

@@ -4,26 +4,19 @@ Measures the memory use and event loop latency of both nodes. Also finds the hig
 the shortest log with which the follower becomes a voter again in time.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 from tests.campaigns import timed_node
-from tests.campaigns.campaign import Violation
+from tests.campaigns.campaign import Stage, Violation
 from tests.campaigns.memory import MIB, MemorySampler
 from tests.campaigns.nodes import Cluster, Node, wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from tests.campaigns.campaign import Stage
 
 VALUE_BYTES = 100
 RATE_PER_S = 20_000

@@ -1,7 +1,5 @@
 """Shared campaign code: options, a working folder, stop signals, and the verdict's exit code."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import secrets
@@ -9,18 +7,15 @@ import shutil
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
 from orchestration.system import processes
 from orchestration.system.interrupt import Interrupted, SignalGuard
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 MAX_SHOWN_EVIDENCE = 40
 VIOLATED = 1

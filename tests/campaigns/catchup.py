@@ -14,15 +14,14 @@ Limit (runs only if named): finds the highest rate and the shortest log with whi
 catches up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.campaigns import beside
 from tests.campaigns.beside import costs_beside_writes, find_limits
@@ -32,9 +31,6 @@ from tests.campaigns.memory import MIB, MemorySampler
 from tests.campaigns.nodes import Cluster, wait_until
 from tests.campaigns.open_loop import OpenLoop, Stream, random_text
 from tests.campaigns.views import check_equal
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 FOLLOWERS, WRITE_QUORUM = 2, 1
 RATE_PER_S = 500

@@ -1,13 +1,11 @@
 """An HTTP client small enough to keep up with the store, and a thread to run it in."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import sys
 import threading
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self
 from urllib.parse import quote, urlsplit
 
 if sys.platform == "win32":
@@ -15,9 +13,8 @@ if sys.platform == "win32":
 else:
     from uvloop import new_event_loop
 
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
-    from types import TracebackType
+from collections.abc import Coroutine
+from types import TracebackType
 
 CLIENT_TIMEOUT_S = 30.0
 _LENGTH = b"content-length:"

@@ -12,8 +12,6 @@ Runs and outcomes are saved as they complete, so an interrupted campaign resumes
 ``--seed``. The variance between runs of the same store is also recorded.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import statistics
@@ -21,24 +19,18 @@ import subprocess
 import sys
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
 from orchestration.commands.calibrate import noise_floor_of
 from orchestration.commands.compare.metrics import TAIL, metric_name
-from orchestration.commands.compare.noise import FILE_NAME
-from orchestration.commands.compare.results import BETTER, WORSE, compare, percent
+from orchestration.commands.compare.noise import FILE_NAME, NoiseFloor
+from orchestration.commands.compare.results import BETTER, WORSE, Comparison, compare, percent
 from orchestration.findings.wording import labels
 from orchestration.runs.folder import to_json
-from orchestration.runs.records import read_run
+from orchestration.runs.records import Run, read_run
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.variances import RUNS_NEEDED, as_constant, measured_noise
-
-if TYPE_CHECKING:
-    from orchestration.commands.compare.noise import NoiseFloor
-    from orchestration.commands.compare.results import Comparison
-    from orchestration.runs.records import Run
 
 FOLLOWERS, WRITE_QUORUM = 5, 1
 # Links within a region: some latency and some jitter. With k=1 they leave room for a longer tail.

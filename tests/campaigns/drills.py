@@ -6,26 +6,22 @@ whose response never arrived. The downtime must be within 0.25 s of what a separ
 Half of the failovers have an asynchronous standby, and half have ANY 1 and must lose nothing.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import shutil
 import sys
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stdout
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from orchestration.system import processes
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.stock_postgres import failovers, reported_lost, running_chain, unanswered
 from tests.orchestration.engines.runbooks.stock import SECRET
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 FAILOVERS, SHORT_FAILOVERS = 20, 2
 CUT_S, DEAD_S = (0.3, 1.2), (0.1, 1.5)

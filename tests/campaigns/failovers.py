@@ -10,14 +10,13 @@ There are four parts:
 - Quorums: the write quorum is raised and lowered under load, between kills and promotions.
 """
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 
@@ -27,9 +26,6 @@ from tests.campaigns.ledger import Ledger, Outcome
 from tests.campaigns.nodes import Cluster, Node, wait_until
 from tests.campaigns.views import check_equal, view_of
 from tests.campaigns.writers import WriterOptions, Writers
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 SETTINGS: dict[str, Any] = {
     "REQUEST_TIMEOUT": "1",

@@ -6,15 +6,15 @@ the follower in their zone. This takes 90 minutes on an idle machine. Runs are s
 interrupted campaign resumes with the same ``--seed``.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import statistics
 import sys
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from orchestration.analysis.stats import NS_PER_MS, filled_buckets, half_width
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
@@ -24,11 +24,6 @@ from orchestration.findings.configurations import configurations_of, response_ti
 from orchestration.runs.records import read_manifest, read_run
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.comparisons import OK, UNKNOWN, run_interruptibly
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from numpy.typing import NDArray
 
 RATE_PER_S = 100
 # The model covers only the links, so it holds only without CPU contention.

@@ -9,17 +9,10 @@ Channel: a hostile follower talks to a leader, and a hostile leader to a followe
 must be closed with a reason, nothing may be applied, and the cluster must keep working.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from tests.campaigns.campaign import parser_of, run_campaign
+from tests.campaigns.campaign import Stage, parser_of, run_campaign
 from tests.campaigns.fuzz_channel import fuzz_channel
 from tests.campaigns.fuzz_http import fuzz_http
 from tests.campaigns.fuzz_pages import fuzz_pages
-
-if TYPE_CHECKING:
-    from tests.campaigns.campaign import Stage
 
 PARTS = {"http": fuzz_http, "pages": fuzz_pages, "channel": fuzz_channel}
 

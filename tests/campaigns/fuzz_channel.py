@@ -4,20 +4,15 @@ One of the followers that the leader knows is a fake at first. It misbehaves tow
 learns from its hello what a hostile leader needs to look real to the other followers.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from tests.campaigns.campaign import Violation
+from kv_app.core.messages import Hello
+from tests.campaigns.campaign import Stage, Violation
 from tests.campaigns.fuzz_follower import HostileLeader
 from tests.campaigns.fuzz_leader import HostileFollower
 from tests.campaigns.nodes import Cluster, Node, wait_until
 from tests.campaigns.views import check_equal, view_of
-
-if TYPE_CHECKING:
-    from kv_app.core.messages import Hello
-    from tests.campaigns.campaign import Stage
 
 TOKEN = "a token for the fuzz"
 FOLLOWERS, WRITE_QUORUM = 3, 2

@@ -1,7 +1,5 @@
 """Additional checks for schemathesis, which loads this module by name."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -1,13 +1,11 @@
 """A hostile leader: input on the replication channel that a live follower must reject."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import socket
 import struct
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
@@ -28,13 +26,12 @@ from tests.campaigns.random_messages import NUMBERS, damaged, encode, random_mes
 
 _decode = msgspec.msgpack.Decoder(LeaderMessage).decode
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from random import Random
+from collections.abc import Callable, Iterator
+from random import Random
 
-    from websockets.sync.client import ClientConnection
+from websockets.sync.client import ClientConnection
 
-    from tests.campaigns.nodes import Node
+from tests.campaigns.nodes import Node
 
 ANSWER_TIMEOUT_S = 5.0
 # The library's threads would log every error that the fuzzing provokes.

@@ -1,19 +1,13 @@
 """schemathesis over the whole HTTP API of a live leader and a live follower."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from tests.campaigns.campaign import Violation
-from tests.campaigns.nodes import Cluster
-
-if TYPE_CHECKING:
-    from tests.campaigns.campaign import Stage
-    from tests.campaigns.nodes import Node
+from tests.campaigns.campaign import Stage, Violation
+from tests.campaigns.nodes import Cluster, Node
 
 ROOT = Path(__file__).parents[2]
 TOKEN = "a token for the fuzz"

@@ -1,13 +1,13 @@
 """A hostile follower: what a live leader gets over a replication channel that it opened."""
 
-from __future__ import annotations
-
 import contextlib
 import struct
 import threading
 import time
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Self
+from random import Random
+from types import TracebackType
+from typing import Any, Self
 from urllib.parse import urlsplit
 
 import msgspec
@@ -27,10 +27,6 @@ from kv_app.core.messages import (
 )
 from tests.campaigns.fuzz_follower import QUIET
 from tests.campaigns.random_messages import NUMBERS, damaged, encode, random_message, random_noise
-
-if TYPE_CHECKING:
-    from random import Random
-    from types import TracebackType
 
 ANSWER_TIMEOUT_S = 5.0
 QUIET_S = 0.2

@@ -4,11 +4,10 @@ Each request is valid except for one random defect. It must be refused with the 
 defect, and must change nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from http.client import HTTPConnection
-from typing import TYPE_CHECKING, Any
+from random import Random
+from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
@@ -16,15 +15,9 @@ import msgspec
 from kv_app.api.access import HEALTH_CHECKS
 from kv_app.core.calls import Probe, RemindLeader, Seal
 from kv_app.core.membership import Promise
-from tests.campaigns.campaign import Violation
-from tests.campaigns.nodes import CALL_TIMEOUT_S, Cluster
+from tests.campaigns.campaign import Stage, Violation
+from tests.campaigns.nodes import CALL_TIMEOUT_S, Cluster, Node
 from tests.campaigns.views import view_of
-
-if TYPE_CHECKING:
-    from random import Random
-
-    from tests.campaigns.campaign import Stage
-    from tests.campaigns.nodes import Node
 
 TOKEN = "a token for the fuzz"
 FOLLOWERS, WRITE_QUORUM = 1, 1

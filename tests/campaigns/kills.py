@@ -9,13 +9,12 @@ Leader: each round kills the leader of a new cluster, and possibly followers. Al
 disks. The leader must open a new epoch unaided, with every acknowledged write.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.campaigns.campaign import Stage, Violation, parser_of, removed, run_campaign
 from tests.campaigns.client import Background
@@ -24,9 +23,6 @@ from tests.campaigns.ledger import Ledger, Outcome
 from tests.campaigns.nodes import Cluster, Node
 from tests.campaigns.views import check_equal, view_of
 from tests.campaigns.writers import WriterOptions, Writers
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 ROUNDS, SHORT_ROUNDS = 200, 9
 LEADER_ROUNDS, SHORT_LEADER_ROUNDS = 50, 4

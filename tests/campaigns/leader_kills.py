@@ -3,21 +3,16 @@
 All start again on their disks, and the leader leads a new epoch by itself.
 """
 
-from __future__ import annotations
-
 import time
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from tests.campaigns.campaign import Violation, removed
+from tests.campaigns.campaign import Stage, Violation, removed
+from tests.campaigns.client import Background
 from tests.campaigns.ledger import Ledger, Outcome
 from tests.campaigns.nodes import Cluster
 from tests.campaigns.views import check_equal, view_of
 from tests.campaigns.writers import WriterOptions, Writers
-
-if TYPE_CHECKING:
-    from tests.campaigns.campaign import Stage
-    from tests.campaigns.client import Background
 
 FOLLOWERS = 2
 MIN_LOAD_S, MAX_LOAD_S = 0.05, 1.0

@@ -1,15 +1,10 @@
 """A pytest plugin that records which test executes each line, including in subprocesses."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import coverage
 import pytest
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 # Coverage's settings give its value to every process that a test starts.
 TEST_VARIABLE = "TEST_THAT_STARTED_THIS"

@@ -1,19 +1,15 @@
 """Resident memory of nodes over time, and how fast it grows."""
 
-from __future__ import annotations
-
 import statistics
 import threading
 import time
-from typing import TYPE_CHECKING, NamedTuple, Self
+from collections.abc import Sequence
+from types import TracebackType
+from typing import NamedTuple, Self
 
 import psutil
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from types import TracebackType
-
-    from tests.campaigns.nodes import Node
+from tests.campaigns.nodes import Node
 
 MIB = 1 << 20
 
@@ -72,7 +68,7 @@ class MemorySampler:
         for node in self._nodes:
             try:
                 sample = Sample(time.monotonic(), node.process.memory_info().rss)
-            except (RuntimeError, psutil.NoSuchProcess):
+            except RuntimeError, psutil.NoSuchProcess:
                 continue
             self.samples[node.name].append(sample)
 

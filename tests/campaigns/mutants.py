@@ -3,22 +3,17 @@
 Every mutation must make its tests fail. The same tests must first pass on the unmodified copy.
 """
 
-from __future__ import annotations
-
 import time
+from collections.abc import Sequence
 from enum import StrEnum
 from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rich.table import Table
 
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.mutations import MUTATIONS, Mutation
 from tests.campaigns.scratch_trees import GREEN, RED, broken, make_trees, run_tests, try_each
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
 
 TESTS_TIMEOUT_S = 120.0
 WORKERS = 2

@@ -4,8 +4,6 @@
 exactly once. If you change that text, update it here too.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

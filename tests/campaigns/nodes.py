@@ -1,14 +1,15 @@
 """Nodes as plain processes that a campaign may kill, freeze, wipe and start again."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil
 import sys
 import time
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Self
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Self
 
 import httpx
 import psutil
@@ -16,15 +17,8 @@ import psutil
 from orchestration.engines.kv.local import NODE_VARIABLES, node_environments
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
-from tests.campaigns.campaign import Violation
+from tests.campaigns.campaign import Stage, Violation
 from tests.orchestration.clusters import described
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-    from types import TracebackType
-
-    from tests.campaigns.campaign import Stage
 
 START_TIMEOUT_S = 30.0
 CALL_TIMEOUT_S = 30.0

@@ -1,7 +1,5 @@
 """A stream of writes at a fixed rate that does not wait for the store."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,15 +1,11 @@
 """Messages of the replication channel with random fields, made from their types alone."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from random import Random
+from typing import Any
 
 import msgspec
 from msgspec import inspect
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from random import Random
 
 encode = msgspec.msgpack.Encoder().encode
 MAX_ITEMS = 4

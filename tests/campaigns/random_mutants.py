@@ -6,17 +6,17 @@ file run first, followed by some tests on real processes if none fails. A surviv
 needs a test or has no observable effect.
 """
 
-from __future__ import annotations
-
 import re
+import subprocess
 import threading
 import time
 from collections import Counter
+from collections.abc import Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import coverage
 from rich.table import Table
@@ -32,11 +32,6 @@ from tests.campaigns.scratch_trees import (
     run_tests,
     try_each,
 )
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Mapping, Sequence
-    from collections.abc import Set as AbstractSet
 
 PACKAGES = ("kv_app", "orchestration")
 MUTATIONS, SHORT_MUTATIONS = 70, 8

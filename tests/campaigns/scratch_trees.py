@@ -1,23 +1,19 @@
 """Disposable copies of the project, and test runs in them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from importlib.util import cache_from_source
 from pathlib import Path
 from queue import Queue
 from types import MappingProxyType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from tests.campaigns.campaign import Stage
+from tests.campaigns.campaign import Stage
 
 ROOT = Path(__file__).parents[2]
 # What pytest's exit codes say.

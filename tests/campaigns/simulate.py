@@ -6,23 +6,18 @@ partitions and write quorum changes. A run that violates a guarantee prints its 
 SEED`` shows its events.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import subprocess
 import sys
 import time
 from collections import Counter
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.simulation.cluster import Cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 STEPS = 200
 RUNS = 20_000

@@ -5,24 +5,19 @@ structure: the log and the idempotency index, which are configured small, and th
 which reach full size after a few flushes. Any later growth is therefore unbounded.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rich.table import Table
 
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
-from tests.campaigns.client import Background
+from tests.campaigns.client import Background, Job
 from tests.campaigns.memory import MIB, MemorySampler, growth_mib_per_min, peaks
 from tests.campaigns.nodes import Cluster
 from tests.campaigns.open_loop import OpenLoop, Stream
 from tests.campaigns.views import check_equal
-
-if TYPE_CHECKING:
-    from tests.campaigns.client import Job
 
 FOLLOWERS, WRITE_QUORUM = 2, 1
 SHARE_OF_MAXIMUM = 0.5

@@ -1,7 +1,5 @@
 """Tests of the comparison campaign's checks, on simulated runs."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import random

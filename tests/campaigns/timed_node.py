@@ -13,8 +13,6 @@ Environment: ``TURNS_FILE`` receives a line of JSON per SIGURG, covering the tur
 number of keys, named by ``KEY_FORMAT``) and ``WRITES_BYTES`` (per value) define the writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,21 +4,15 @@ Simulated tables are only as good as their parameters. ``MEASURED`` in
 ``tests.orchestration.analysis.test_tables`` comes from the ``comparisons`` campaign.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from orchestration.commands.compare.metrics import FIGURES, trials_by_configuration, values_of
+from orchestration.runs.records import Run
 from orchestration.system.machine import machine
 from tests.orchestration.analysis.simulated_tables import Noise
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.runs.records import Run
 
 # The variance of only two means is not reliable.
 RUNS_NEEDED = 3

@@ -5,18 +5,14 @@ end as violated, with a witness of at most three operations. The correct build m
 the same seeds.
 """
 
-from __future__ import annotations
-
 import json
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.mutations import Mutation
 from tests.campaigns.scratch_trees import broken, make_trees, run_python, try_each
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SEEDS = 10
 LIMIT_S = 900.0

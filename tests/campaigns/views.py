@@ -1,16 +1,11 @@
 """Reads the complete, versioned contents of replicas, and compares them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from tests.campaigns.campaign import Violation
 from tests.campaigns.ledger import Position, PromiseHolds
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from tests.campaigns.nodes import Cluster, Node
+from tests.campaigns.nodes import Cluster, Node
 
 BUCKETS = 256
 

@@ -1,19 +1,14 @@
 """Concurrent clients that sometimes abandon requests, retry, and record every response."""
 
-from __future__ import annotations
-
 import asyncio
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from random import Random
 
 from tests.campaigns.client import Answer, Connection, key_path
 from tests.campaigns.ledger import Ledger, Outcome, Position, Write
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from random import Random
 
 HOT_KEYS = 20
 BATCH_OPERATIONS = 5

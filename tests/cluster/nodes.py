@@ -4,12 +4,11 @@ pytest-xprocess starts a node in about a second. Where the system allows it, nod
 are forked instead, which takes milliseconds, unless their cluster has `may_fork=False`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets
 import ssl
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -17,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 import httpx
 import psutil
@@ -29,9 +28,6 @@ from orchestration.engines.kv.local import NODE_VARIABLES
 from orchestration.system.forking import ForkServer
 from orchestration.system.network import free_ports
 from orchestration.system.processes import _bypass_venv_launcher
-
-if TYPE_CHECKING:
-    import subprocess
 
 ROOT = Path(__file__).parents[2]
 START_TIMEOUT_S = 60.0

@@ -1,7 +1,5 @@
 """``quorumeter chaos`` and ``quorumeter node`` as a user runs them."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal
@@ -9,9 +7,10 @@ import socket
 import sys
 from collections import defaultdict
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
+import httpx
 import psutil
 import pytest
 
@@ -27,9 +26,6 @@ from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.tool import run_folder
 from tests.features import require_disk
 from tests.orchestration.clusters import cluster_of, described
-
-if TYPE_CHECKING:
-    import httpx
 
 NAMES = "leader,follower1,follower2,follower3"
 SHORT = ("--followers", "2", "--kills", "2", "--quiet", "--json")

@@ -1,7 +1,5 @@
 """Nodes whose disks fail, that are shut down, or that are started twice on one disk."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What hostile clients send, over real sockets, and that the others do not notice."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """The store's guarantees for each write, checked on real processes."""
 
-from __future__ import annotations
-
 import random
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Real nodes, one of which is partitioned from the others while clients still reach it."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A node as a process: its start, its refusals, its end."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

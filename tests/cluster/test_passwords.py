@@ -1,7 +1,5 @@
 """A deployment's password is in no command line, no file, and nothing that is printed."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

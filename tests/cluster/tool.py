@@ -1,24 +1,20 @@
 """The ``quorumeter`` command as a user runs it, and what it must not leave behind."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets
 import signal
 import subprocess
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import psutil
 
 from tests.cluster.nodes import clean_environment, wait_until
 from tests.forked_commands import run_to_end
 from tests.without_charts import command_line
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 ROOT = Path(__file__).parents[2]
 MARK = "QUORUMETER_TEST_MARK"

@@ -1,7 +1,5 @@
 """Clusters with nodes of released versions."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@
 ``data.zip`` what its nodes left on their disks (``write_data.py``).
 """
 
-from __future__ import annotations
-
 import contextlib
 import getpass
 import json

@@ -7,8 +7,6 @@ was replaced, and process ids are filled in here. Since af77791e there are also 
 PostgreSQL, and ``write_runs.py`` records everything.
 """
 
-from __future__ import annotations
-
 import compileall
 import json
 import os

@@ -6,8 +6,6 @@ RocksDB writes the name of the machine into its files, so give it a neutral one:
     unshare --uts sh -c "hostname example; python tests/compat/write_data.py 7f12491"
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

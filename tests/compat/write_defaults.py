@@ -101,7 +101,7 @@ def record(tree, target):
     for command in sorted({*documented_commands(manual), *VARIANTS}):
         try:
             plan = plan_of(command)
-        except (AssertionError, ValueError, subprocess.CalledProcessError):
+        except AssertionError, ValueError, subprocess.CalledProcessError:
             plan = None
         if plan:
             kinds[command.split()[1]][command] = plan

@@ -1,7 +1,5 @@
 """The Docker engine and Compose, by their own commands."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

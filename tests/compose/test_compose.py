@@ -1,7 +1,5 @@
 """The image and docker-compose.yml on a real engine. Run by ``nox -s compose``."""
 
-from __future__ import annotations
-
 import json
 
 import httpx

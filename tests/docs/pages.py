@@ -1,7 +1,5 @@
 """The documentation as the tests read it: pages, links, code, tables."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

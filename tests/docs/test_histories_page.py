@@ -1,7 +1,5 @@
 """docs/guides/histories.md: its examples do what it says, and its tables are the format."""
 
-from __future__ import annotations
-
 import re
 
 from orchestration.cli.main import run

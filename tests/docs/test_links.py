@@ -1,7 +1,5 @@
 """Links between the pages and into the code."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

@@ -1,7 +1,5 @@
 """docs/store/protocol.md: its rules refer to tests and code that exist."""
 
-from __future__ import annotations
-
 import ast
 import re
 from typing import NamedTuple

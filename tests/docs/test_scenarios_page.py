@@ -1,7 +1,5 @@
 """What docs/reference/scenarios.md says of scenario files is what can be written."""
 
-from __future__ import annotations
-
 import re
 from typing import get_args
 

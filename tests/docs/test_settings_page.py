@@ -1,7 +1,5 @@
 """docs/store/settings.md: its table matches the variables that a node reads."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from decimal import Decimal

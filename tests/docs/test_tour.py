@@ -1,7 +1,5 @@
 """docs/store/tour.md: its stops refer to code that exists."""
 
-from __future__ import annotations
-
 import ast
 import re
 from typing import NamedTuple

@@ -1,20 +1,16 @@
 """A mock cluster of six nodes that report their status, inside their network and from outside."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
+from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 
 from kv_app.api.schemas import NodeOutlook, PromotionOutlook
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.inspection import Member, NodeStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
 
 MEMBERS = tuple(Member(f"n{number}", f"http://n{number}") for number in range(6))
 # Those that were not heard when the cluster was made have no name in it.

@@ -1,17 +1,16 @@
 """A simulated cluster, the faults injected into it, and the invariants checked during a run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import random
 import secrets
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from unittest.mock import patch
 
 from kv_app.core.membership import HardState, Promise, Role
@@ -47,9 +46,6 @@ from tests.simulation.history import (
 )
 from tests.simulation.network import Network, SimulatedPeers
 from tests.simulation.virtual_loop import Clock, VirtualLoop, VirtualTimer
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 HEAL_S = 60.0
 # Expensive checks run at this interval, in steps.

@@ -1,19 +1,14 @@
 """Simulated disks that lose unsynced data in a crash. They replace ``Storage``'s engine."""
 
-from __future__ import annotations
-
+import asyncio
 from bisect import bisect_left
+from collections.abc import Callable
 from concurrent.futures import Executor, Future
-from typing import TYPE_CHECKING, Any
+from random import Random
+from typing import Any
 
+from kv_app.core.membership import HardState
 from kv_app.storage.database import Storage
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
-    from random import Random
-
-    from kv_app.core.membership import HardState
 
 Change = tuple[str, bytes, bytes]
 

@@ -1,22 +1,15 @@
 """The history of a simulated cluster, and the invariants that it must satisfy."""
 
-from __future__ import annotations
-
 from bisect import bisect_right, insort
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from kv_app.core.bounds import MAX_SEQ
-from kv_app.core.messages import Entry, Operation
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from kv_app.core.messages import Version
-    from kv_app.replica.idempotency import IdempotencyIndex
-    from kv_app.replica.state import State
-    from kv_app.roles.leader import Leader
-    from kv_app.roles.node import Node
+from kv_app.core.messages import Entry, Operation, Version
+from kv_app.replica.idempotency import IdempotencyIndex
+from kv_app.replica.state import State
+from kv_app.roles.leader import Leader
+from kv_app.roles.node import Node
 
 # Some keys change constantly. The others change rarely, so their deletions get purged.
 HOT_KEYS, COLD_KEYS = "abc", "defgh"

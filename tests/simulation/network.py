@@ -1,10 +1,10 @@
 """A network with delays, broken connections and partitions. Channels are ordered, like TCP."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Protocol
+from collections.abc import AsyncIterator, Iterable, Sequence
+from random import Random
+from typing import Any, Protocol
 
 import msgspec
 
@@ -25,13 +25,8 @@ from kv_app.core.messages import (
     SnapshotEnd,
 )
 from kv_app.replication.peers import PeerError
+from kv_app.roles.node import Node
 from tests.kv_app.support.follower_end import FollowerEnd
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable, Sequence
-    from random import Random
-
-    from kv_app.roles.node import Node
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_question = msgspec.msgpack.Decoder(Question).decode

@@ -1,24 +1,17 @@
 """Simulated clusters that follow a script, without random faults."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable
+from typing import Any
 
+from kv_app.core.log import LogRecord
 from kv_app.core.messages import Change, Operation
 from kv_app.errors import StoreError
-from kv_app.failover.outcome import PromotionRequest
-from tests.simulation.cluster import Cluster, Shape
+from kv_app.failover.outcome import PromotionRequest, PromotionResult
+from kv_app.roles.leader import Leader
+from kv_app.roles.node import Node
+from tests.simulation.cluster import Cluster, Host, Shape
 from tests.simulation.history import keys_of
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from kv_app.core.log import LogRecord
-    from kv_app.failover.outcome import PromotionResult
-    from kv_app.roles.leader import Leader
-    from kv_app.roles.node import Node
-    from tests.simulation.cluster import Host
 
 
 class Script:

@@ -1,7 +1,5 @@
 """Promotion attempts, step by step: promises, responses, and who is the leader meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

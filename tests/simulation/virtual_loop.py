@@ -1,14 +1,8 @@
 """A deterministic event loop whose clock jumps forward instead of waiting."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
+from collections.abc import Callable, Mapping
 
 # A run takes tens of thousands of loop iterations. This many indicate a livelock.
 MAX_TURNS = 1_000_000

@@ -7,17 +7,18 @@ contention. One line per condition shows the reported and the true values. The f
 written to a file as JSON lines.
 """
 
-from __future__ import annotations
-
 import shutil
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from rich.table import Table
 
+from orchestration.load.contract.results import TrialResult
+from orchestration.runs.records import TrialRow
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
-from tests.truth.conditions import draw
+from tests.truth.conditions import Condition, draw
 from tests.truth.instrument import is_quoted, load_plan_of, measure
 from tests.truth.judging import (
     MOST_LATE,
@@ -30,15 +31,7 @@ from tests.truth.judging import (
     percentile,
     tally,
 )
-from tests.truth.store import NO_TIMES, build, run_hogs, run_store
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.load.contract.results import TrialResult
-    from orchestration.runs.records import TrialRow
-    from tests.truth.conditions import Condition
-    from tests.truth.store import Notes, Times
+from tests.truth.store import NO_TIMES, Notes, Times, build, run_hogs, run_store
 
 CONDITIONS, SHORT_CONDITIONS = 360, 12
 

@@ -1,19 +1,15 @@
 """Random conditions for testing the tool's accuracy, reproducible from a seed."""
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
+from typing import Literal, NamedTuple, get_args
 
 import numpy as np
+from numpy.typing import NDArray
 
 from orchestration.load.contract.plan import MIN_VALUE_BYTES, Arrivals
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 Answers = Literal["uniform", "lognormal", "bimodal"]
 

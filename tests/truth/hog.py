@@ -1,7 +1,5 @@
 """Uses a fraction of one core, in bursts of varying length: ``python hog.py 0.5``."""
 
-from __future__ import annotations
-
 import random
 import sys
 import time

@@ -1,8 +1,6 @@
 """Runs the tool on a store: one trial, measured, audited and reported as in a sweep."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import msgspec
 
@@ -11,21 +9,16 @@ from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import ClusterInfo
 from orchestration.findings.validity import refusal
+from orchestration.load.contract.plan import LoadPlan
+from orchestration.load.contract.results import TrialResult
+from orchestration.runs.records import MachineUse, TrialRow
 from orchestration.system.cores import Cores
 from orchestration.trials.locust import LoadgenError, load_plan, make_runner
 from orchestration.trials.machine import MachineWatch
 from orchestration.trials.row import empty_result, trial_row
 from orchestration.trials.watch import Observations
-from tests.truth.conditions import WARMUP_S
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from orchestration.load.contract.plan import LoadPlan
-    from orchestration.load.contract.results import TrialResult
-    from orchestration.runs.records import MachineUse, TrialRow
-    from tests.truth.conditions import Condition
-    from tests.truth.store import Store
+from tests.truth.conditions import WARMUP_S, Condition
+from tests.truth.store import Store
 
 
 def scenario_of(condition: Condition) -> Scenario:

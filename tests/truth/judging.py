@@ -1,18 +1,13 @@
 """Compares the tool's results with the true values. Performs no I/O."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from numpy.typing import NDArray
-
-    from tests.truth.conditions import Condition
+from tests.truth.conditions import Condition
 
 PERCENTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0}
 # The tolerance is the larger of the two.

@@ -1,7 +1,5 @@
 """Runs ``stub.c``, a store that records its response times, and competing CPU hogs."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os
@@ -9,25 +7,20 @@ import shutil
 import socket
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import ClusterError
-from orchestration.load.contract.plan import Share
+from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.workload import arrival_offsets_ns
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from numpy.typing import NDArray
-
-    from orchestration.load.contract.plan import LoadPlan
-    from tests.truth.conditions import Condition
+from tests.truth.conditions import Condition
 
 SOURCE = Path(__file__).with_name("stub.c")
 HOG = Path(__file__).with_name("hog.py")

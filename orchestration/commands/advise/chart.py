@@ -1,7 +1,6 @@
 """The chart of the advice: the latency that each k adds, beside the data loss that remains."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.advise.cost import main_cost
@@ -9,6 +8,7 @@ from orchestration.commands.advise.evidence import (
     LOST,
     Source,
 )
+from orchestration.commands.advise.summary import Advice, Option
 from orchestration.commands.advise.tables import (
     label_of,
     losing_failovers,
@@ -21,12 +21,8 @@ from orchestration.report.charts import BLUE, GREEN, INK, VERMILLION
 from orchestration.text import count, latency_decimals, shortened
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-    from orchestration.commands.advise.summary import Advice, Option
 
 ROW_INCHES: Final = 0.55
 # With fewer rows, the bars would become blocks.

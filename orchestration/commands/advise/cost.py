@@ -1,20 +1,19 @@
 """The added latency that the advice shows for each write quorum; pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from orchestration.commands.advise.policy import option_with_same_cost
-from orchestration.findings.configurations import latency_effect, valid_among
+from orchestration.commands.advise.summary import Advice, Option
+from orchestration.findings.configurations import (
+    Configuration,
+    Operation,
+    latency_effect,
+    valid_among,
+)
 from orchestration.findings.figure import UNRELIABLE, Figure, Origin
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from orchestration.commands.advise.summary import Advice, Option
-    from orchestration.findings.configurations import Configuration, Operation
 
 
 class Cost(NamedTuple):

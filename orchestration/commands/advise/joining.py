@@ -15,8 +15,7 @@ The sweeps of two engines get a warning if they differ in followers, links, work
 machine.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
@@ -24,17 +23,15 @@ from orchestration.commands.conditions import Difference, RunConditions, names_i
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.spec import Ack, ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.findings.wording import workload
 from orchestration.report.markup import literal
+from orchestration.runs.records import Run
 from orchestration.text import series
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
-
     from orchestration.commands.chaos.results import ChaosSummary
-    from orchestration.engines.interface.spec import Ack, ClusterSpec
-    from orchestration.runs.records import Run
 
 # If two runs differ in one of these, the same k means something else in each.
 MUST_MATCH = ("--followers", "--ack")

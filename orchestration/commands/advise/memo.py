@@ -1,8 +1,6 @@
 """The memo of `quorumeter advise`: what a reviewer needs to approve and apply a write quorum."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
 
 from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.wait import MS_PER_S
@@ -20,10 +18,10 @@ from orchestration.commands.advise.reasons import (
     how_to_bound,
 )
 from orchestration.commands.advise.requirements import tested_evidence
-from orchestration.commands.advise.summary import MET
+from orchestration.commands.advise.summary import MET, Advice, Option
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.interface.engine import OWN_RULE
-from orchestration.engines.interface.runbook import Policy, candidates_of, runbook_of
+from orchestration.engines.interface.runbook import Policy, Runbook, Step, candidates_of, runbook_of
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
@@ -31,12 +29,6 @@ from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, seconds, series, share
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from orchestration.commands.advise.summary import Advice, Option
-    from orchestration.engines.interface.runbook import Runbook, Step
 
 # --- the answer -----------------------------------------------------------------------------------
 

@@ -1,9 +1,7 @@
 """The page of `quorumeter advise`: the cost and benefit of each k, and which to use."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from orchestration.commands.advise import drills, hidden, memo
 from orchestration.commands.advise.chart import draw_frontier
@@ -21,7 +19,7 @@ from orchestration.commands.advise.policy import (
 )
 from orchestration.commands.advise.reasons import how_to_price_list
 from orchestration.commands.advise.requirements import about, users_rate
-from orchestration.commands.advise.summary import MET
+from orchestration.commands.advise.summary import MET, Advice, ExistingCluster, Option
 from orchestration.commands.advise.tables import cautions_of, label_of, tables
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.managers import service_named
@@ -41,11 +39,6 @@ from orchestration.runs.engines import recorded_engine
 from orchestration.text import (
     series,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from orchestration.commands.advise.summary import Advice, ExistingCluster, Option
 
 
 def document(advice: Advice, footnote: str, caption: Sequence[str] = ()) -> Document:

@@ -1,12 +1,11 @@
 """The tables of the advice, with a row for each k."""
 
-from __future__ import annotations
-
 import statistics
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from orchestration.commands.advise import drills
-from orchestration.commands.advise.cost import cost_of, main_cost
+from orchestration.commands.advise.cost import Cost, cost_of, main_cost
 from orchestration.commands.advise.evidence import (
     DOWNTIME,
     LOSS_EVENTS,
@@ -15,7 +14,15 @@ from orchestration.commands.advise.evidence import (
     of_quantity,
 )
 from orchestration.commands.advise.load import is_paced
-from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN
+from orchestration.commands.advise.summary import (
+    MET,
+    MISSED,
+    UNKNOWN,
+    Advice,
+    Answer,
+    Option,
+    Sustained,
+)
 from orchestration.commands.chaos.results import (
     downtimes_in_words,
     failovers_with_loss,
@@ -32,6 +39,7 @@ from orchestration.report.document import (
     Caution,
     Column,
     Table,
+    Tone,
     words,
 )
 from orchestration.report.marks import origin_notes
@@ -47,14 +55,6 @@ from orchestration.text import (
     share,
     shortened,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.commands.advise.cost import Cost
-    from orchestration.commands.advise.summary import Advice, Answer, Option, Sustained
-    from orchestration.report.document import Tone
-
 
 ANSWERS: Final = {MET: "yes", MISSED: "no", UNKNOWN: "inconclusive"}
 ASSESSMENTS: Final = {MET: "no loss seen", MISSED: "unsafe", UNKNOWN: "inconclusive"}

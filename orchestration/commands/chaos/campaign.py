@@ -1,43 +1,36 @@
 """Injects faults into one cluster under load, fails over, and checks for lost writes."""
 
-from __future__ import annotations
-
 import secrets
 import time
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.commands.chaos.clients import Clients
 from orchestration.commands.chaos.pilot import measure_cpu_share
-from orchestration.commands.chaos.plan import CLIENTS
+from orchestration.commands.chaos.plan import CLIENTS, ChaosPlan, PlannedFault
 from orchestration.commands.chaos.results import HISTORIES, Round
 from orchestration.engines.base import faults, journal
+from orchestration.engines.base.faults import Fault
 from orchestration.engines.base.record import repeating
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.polling import wait_until, with_retries
+from orchestration.engines.interface.protocol import FailoverCluster
+from orchestration.engines.interface.status import Node
 from orchestration.engines.lifecycle import for_failovers, open_cluster
 from orchestration.errors import ClusterError
 from orchestration.load.contract.clients import ClientsPlan
 from orchestration.load.contract.plan import NS_PER_S
 from orchestration.runner.clusters import password_of
+from orchestration.runs.folder import RunFolder
 from orchestration.system import processes
+from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_problem
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from orchestration.commands.chaos.plan import ChaosPlan, PlannedFault
-    from orchestration.engines.base.faults import Fault
-    from orchestration.engines.interface.protocol import FailoverCluster
-    from orchestration.engines.interface.status import Node
-    from orchestration.runs.folder import RunFolder
-    from orchestration.system.interrupt import SignalGuard
-
 
 PROMOTE_LIMIT_S = 30.0
 HEALTHY_LIMIT_S = 60.0  # until all nodes follow the leader

@@ -1,31 +1,33 @@
 """The charts of a chaos run: data loss, writes around each fault, and a violation."""
 
-from __future__ import annotations
-
 import statistics
+from collections.abc import Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from orchestration.commands.chaos import results
-from orchestration.commands.chaos.results import SHOWN_S, STEP_S, ChaosRun, fault_name
+from orchestration.commands.chaos.plan import ChaosPlan
+from orchestration.commands.chaos.results import (
+    SHOWN_S,
+    STEP_S,
+    ChaosRun,
+    Contradiction,
+    Part,
+    QuorumOutcome,
+    fault_name,
+)
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import SILENT_FOLLOWER
 from orchestration.report import charts, history_chart, sections
 from orchestration.report.chart_frame import add_note, frame
 from orchestration.report.charts import INK, PALE, VERMILLION
-from orchestration.report.document import Chart, Curves
+from orchestration.report.document import Chart, Curves, Point
 from orchestration.report.markup import plain
 from orchestration.text import count, seconds, series
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-    from orchestration.commands.chaos.plan import ChaosPlan
-    from orchestration.commands.chaos.results import Contradiction, Part, QuorumOutcome
-    from orchestration.report.document import Point
 
 
 PANEL_INCHES = 1.5

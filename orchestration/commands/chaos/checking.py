@@ -1,10 +1,8 @@
 """Checks the history of one cluster: its faults, its reads, and its final contents."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import numpy as np
 from msgspec.structs import asdict, replace
@@ -25,17 +23,11 @@ from orchestration.commands.chaos.results import (
     Round,
 )
 from orchestration.histories.files import read_history, write_history
-from orchestration.histories.judgment import Model, judge, window
+from orchestration.histories.judgment import Judgment, Model, judge, window
 from orchestration.histories.operation import Kind, Operation, Outcome, Verdict
 from orchestration.histories.sessions import SessionFindings, first_loss
 from orchestration.load.contract.clients import ONCE
 from orchestration.load.contract.plan import NS_PER_S
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from orchestration.histories.judgment import Judgment
-
 
 # At k = 0 a write that was acknowledged up to 50 ms ago may have reached no follower yet.
 REPLICATION_NS = 50_000_000

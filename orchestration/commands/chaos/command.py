@@ -1,20 +1,22 @@
 """Runs ``quorumeter chaos``: injects faults into one cluster after another, then reports."""
 
-from __future__ import annotations
-
-from contextlib import suppress
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import msgspec
 
 from orchestration import shell
-from orchestration.commands.chaos.campaign import Campaign, ClusterRun
+from orchestration.commands.chaos.campaign import Campaign, ClusterRun, FinalState
 from orchestration.commands.chaos.checking import judge_part
 from orchestration.commands.chaos.pilot import choose_rate, forecast
 from orchestration.commands.chaos.plan import (
     LEAST_RATE_PER_S,
+    ChaosPlan,
+    ChaosRequest,
     Membership,
+    PlannedFault,
     check_place,
     make_attached_plan,
     make_plan,
@@ -24,6 +26,8 @@ from orchestration.commands.chaos.results import (
     PARTS_FILE,
     ROUNDS_FILE,
     ChaosManifest,
+    Part,
+    Round,
     append,
     fault_name,
     read,
@@ -32,11 +36,14 @@ from orchestration.commands.chaos.results import (
 from orchestration.engines.base.programs import availability
 from orchestration.engines.interface.capabilities import WarnsOwner
 from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.lifecycle import inspect_cluster, leftover_of
 from orchestration.errors import ClusterError, UsageError
 from orchestration.runner.clusters import confirm, password_of, report_leftover
 from orchestration.runner.lifecycle import ActiveRun
+from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.output import OutputOptions
 from orchestration.runner.progress import Progress, announcement, make_progress
 from orchestration.runner.run_types import run_type_of
@@ -47,18 +54,6 @@ from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_problem
 from orchestration.text import count, exact, series
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from orchestration.commands.chaos.campaign import FinalState
-    from orchestration.commands.chaos.plan import ChaosPlan, ChaosRequest, PlannedFault
-    from orchestration.commands.chaos.results import Part, Round
-    from orchestration.engines.interface.protocol import Cluster
-    from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.runner.outcome import RunOutcome
 
 
 def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:

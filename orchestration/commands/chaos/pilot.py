@@ -4,10 +4,9 @@ The clients wait for their responses, so they cannot overload a cluster with req
 idle cores, elections and recovery are slow, and the downtime would describe this machine.
 """
 
-from __future__ import annotations
-
 import math
 import time
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -19,8 +18,6 @@ from orchestration.system.machine import machine
 from orchestration.text import exact
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
     from orchestration.commands.chaos.plan import ChaosPlan, ChaosRequest
 
 LOWER_RATES_PER_S: Final = (500.0, 250.0, 100.0, 50.0, 25.0)

@@ -1,11 +1,10 @@
 """The plan of a chaos run: which faults, when, and at which write quorums. Pure and seeded."""
 
-from __future__ import annotations
-
 import math
 import random
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from orchestration import shell
 from orchestration.analysis.guarantees import Layout, failures_with_majority, guarantees
@@ -18,15 +17,11 @@ from orchestration.engines.base.faults import FAULTS, SILENT_FOLLOWER, Fault, in
 from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.engines.interface.registry import all_engines, find
 from orchestration.engines.interface.spec import DELAY_MODELS, NO_DELAY_MS, ClusterSpec
+from orchestration.engines.interface.status import ClusterInfo, Quorum
 from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, exact, plural, series
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.engines.interface.status import ClusterInfo, Quorum
 
 DEFAULT_FAULTS: tuple[Fault, ...] = ("crash", "isolate")
 DEFAULT_KILLS = 10

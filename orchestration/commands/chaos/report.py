@@ -1,14 +1,23 @@
 """The report of a chaos run: its page and its other files."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos import charts, results
-from orchestration.commands.chaos.plan import ChaosRequest, make_plan
-from orchestration.commands.chaos.results import ChaosRun, fault_name, in_own_words, read, summarise
+from orchestration.commands.chaos.plan import ChaosPlan, ChaosRequest, make_plan
+from orchestration.commands.chaos.results import (
+    ChaosManifest,
+    ChaosRun,
+    ChaosSummary,
+    QuorumOutcome,
+    Round,
+    fault_name,
+    in_own_words,
+    read,
+    summarise,
+)
 from orchestration.commands.chaos.risk import loss_bound
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_quorums
@@ -28,27 +37,15 @@ from orchestration.report.document import (
     Result,
     Table,
     Terms,
+    Tone,
     words,
 )
+from orchestration.report.junit import Fault
 from orchestration.report.markup import literal
 from orchestration.report.suggestion import Suggestion
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import MOST_VIOLATED, to_json
 from orchestration.text import ABSENT, count, exact, fixed, plural, series, share, span
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from orchestration.commands.chaos.plan import ChaosPlan
-    from orchestration.commands.chaos.results import (
-        ChaosManifest,
-        ChaosSummary,
-        QuorumOutcome,
-        Round,
-    )
-    from orchestration.report.document import Tone
-    from orchestration.report.junit import Fault
-
 
 TONES: dict[str, Tone] = {"valid": "good", "violated": "bad", "unknown": "doubtful"}
 # Each completes "The new leader is ...".

@@ -3,11 +3,10 @@
 docs/reference/run-files.md explains each field of the files.
 """
 
-from __future__ import annotations
-
 import statistics
-from pathlib import Path  # noqa: TC003 - msgspec reads the annotations
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -20,7 +19,7 @@ from orchestration.commands.chaos.plan import ChaosPlan
 from orchestration.commands.chaos.risk import FaultCounts, LossBound, loss_bound
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import SILENT_FOLLOWER
-from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
@@ -34,12 +33,6 @@ from orchestration.runs.pilot import Pilot
 from orchestration.runs.record_lines import read_records
 from orchestration.runs.records import RunHeader, read_manifest
 from orchestration.text import ABSENT, count, exact, fixed, plural, series, share
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from orchestration.engines.interface.engine import Engine
-
 
 # --------------------------------------------------------------------------------------------------
 # The records of a chaos run: a line for each fault, and one for each cluster.
@@ -280,7 +273,7 @@ def append(path: Path, record: Round | Part) -> None:
             *_, last = file
             try:
                 msgspec.json.decode(last)
-            except (msgspec.MsgspecError, ValueError):
+            except msgspec.MsgspecError, ValueError:
                 file.truncate(file.tell() - len(last))
             else:
                 file.write(b"\n")

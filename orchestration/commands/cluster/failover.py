@@ -88,7 +88,7 @@ def _ask(question: str) -> str:
     """Ask for confirmation. Return "" for yes, else a message that nothing was changed."""
     try:
         return "" if click.confirm(question, err=True) else "Nothing was changed."
-    except (click.Abort, RuntimeError):  # stdin has ended, or is closed; Ctrl-C is `Interrupted`
+    except click.Abort, RuntimeError:  # stdin has ended, or is closed; Ctrl-C is `Interrupted`
         click.echo(err=True)  # ends the line of the question
         return "Nothing was changed, because there was no input. Pass --yes to skip the question."
 

@@ -1,8 +1,6 @@
 """Runs ``quorumeter compare``: compares two runs, and prints what changed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import msgspec
 
@@ -21,6 +19,7 @@ from orchestration.commands.compare.results import compare as compare_runs
 from orchestration.commands.conditions import of_calibration, of_sweep
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.errors import ExitCode, UsageError
+from orchestration.report.document import Document
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
 from orchestration.runner.output import write_report
@@ -34,11 +33,6 @@ from orchestration.system.terminal import (
     print_problem,
 )
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from orchestration.report.document import Document
 
 
 def compare(

@@ -57,7 +57,7 @@ class Span(msgspec.Struct, frozen=True):
     interval: Interval | None = None
 
     @property
-    def extremes(self) -> list["Span"]:
+    def extremes(self) -> list[Span]:
         """What a close measurement could have shown, at best and at worst."""
         return [Span(end, end) for end in self.interval] if self.interval else [self]
 

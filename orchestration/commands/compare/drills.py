@@ -246,7 +246,7 @@ def _replication(manifest: records.DrillManifest) -> str:
     return f"{manifest.replication or ''} {f'(k={quorum})' if quorum else ''}".strip()
 
 
-def _draw(metrics: dict[str, Metric], finding: str, caption: Sequence[str]) -> "Figure":
+def _draw(metrics: dict[str, Metric], finding: str, caption: Sequence[str]) -> Figure:
     with charts.style():
         figure = charts.new_figure()
         panels = figure.subplots(len(metrics))

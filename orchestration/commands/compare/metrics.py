@@ -1,11 +1,9 @@
 """The metrics that are compared: a value for each trial, or the reason why there is none."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
-from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -19,6 +17,7 @@ from orchestration.analysis.stats import (
 )
 from orchestration.findings.configurations import HANDFUL
 from orchestration.findings.distortion import possible_distortion_ms
+from orchestration.findings.figure import Figure
 from orchestration.findings.latencies import latency_figure
 from orchestration.findings.pooled import pooled
 from orchestration.findings.validity import (
@@ -31,14 +30,8 @@ from orchestration.findings.validity import (
     samples_of,
     worst_status,
 )
-from orchestration.runs.records import response_histogram
+from orchestration.runs.records import ConfigurationKey, Run, TrialRow, response_histogram
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from orchestration.findings.figure import Figure
-    from orchestration.runs.records import ConfigurationKey, Run, TrialRow
 
 TAIL, SPREAD = "p99_over_p50", "spread"  # the spread is (p90 - p10) / p50
 SHAPES = (TAIL, SPREAD)

@@ -1,10 +1,10 @@
 """``noise_floor.json``: how much the runs of one scenario scatter on a machine."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from pathlib import Path
+from typing import Annotated, Any, TypeAlias
 
 import msgspec
 
@@ -18,14 +18,8 @@ from orchestration.commands.compare.metrics import (
 from orchestration.compat import renamed
 from orchestration.input_files import NOISE_FLOOR, read_json
 from orchestration.runs.folder import timestamp
-from orchestration.runs.records import UnreadableRunError
+from orchestration.runs.records import Run, UnreadableRunError
 from orchestration.system.machine import machine
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from pathlib import Path
-
-    from orchestration.runs.records import Run
 
 FILE_NAME = "noise_floor.json"
 # The folder with the runs of the calibration.

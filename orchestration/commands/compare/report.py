@@ -1,11 +1,12 @@
 """The page of a comparison, with its charts."""
 
-from __future__ import annotations
-
 import math
 import statistics
+from collections.abc import Iterator, Mapping, Sequence
 from textwrap import fill
 from typing import TYPE_CHECKING
+
+import numpy as np
 
 from orchestration.analysis import stats
 from orchestration.analysis.changes import TRIALS_NEEDED, both_ways
@@ -14,6 +15,7 @@ from orchestration.commands.compare.metrics import metric_name
 from orchestration.commands.compare.results import (
     BETTER,
     WORSE,
+    Comparison,
     MetricChange,
     Row,
     matched_trials,
@@ -21,6 +23,7 @@ from orchestration.commands.compare.results import (
     percent,
 )
 from orchestration.findings import wording
+from orchestration.findings.figure import Figure as Latency
 from orchestration.findings.validity import RATE
 from orchestration.findings.wording import labels, listed
 from orchestration.report import charts as report_charts
@@ -33,29 +36,23 @@ from orchestration.report.document import (
     Column,
     Curves,
     Document,
+    Point,
     Prose,
     Result,
     Table,
     Terms,
+    Tone,
     words,
 )
 from orchestration.report.marks import BUSY_MACHINE, cautions, origin_notes
 from orchestration.report.markup import literal, plain
 from orchestration.report.sections import PERCENTILES, name_column
-from orchestration.runs.records import response_histogram
+from orchestration.runs.records import Run, TrialRow, response_histogram
 from orchestration.text import ABSENT, fixed, latency_decimals, series, shortened
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    import numpy as np
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-    from orchestration.commands.compare.results import Comparison
-    from orchestration.findings.figure import Figure as Latency
-    from orchestration.report.document import Point, Tone
-    from orchestration.runs.records import Run, TrialRow
 
 
 NAME = "comparison"

@@ -24,8 +24,7 @@ is therefore first subtracted from its mean and its median. A marked latency tha
 that reason, without having risen, is ``unknown``.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
 import msgspec
@@ -36,6 +35,7 @@ from orchestration.analysis.changes import (
     LARGE_PERCENT,
     LEAST_PERCENT,
     Calibrated,
+    Direction,
     change,
     judge,
     noise_floor,
@@ -70,15 +70,11 @@ from orchestration.findings.validity import (
 from orchestration.findings.wording import engine_of, hidden_quorum, labels, load_options
 from orchestration.report.incidents import incidents, wait_doubts
 from orchestration.report.markup import code
-from orchestration.runs.records import ConfigurationKey, TrialStatus
+from orchestration.runs.records import ConfigurationKey, Run, TrialRow, TrialStatus
 from orchestration.text import count, exact, fixed, latency_decimals, ms, series, shortened, span
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from orchestration.analysis.changes import Direction
     from orchestration.commands.compare.noise import NoiseFloor
-    from orchestration.runs.records import Run, TrialRow
 
 
 # Two each for latencies, shapes and rates; the others apply to all metrics.

@@ -29,7 +29,7 @@ FAILED: Final[dict[str, Any]] = {"color": charts.PURPLE, "baseline": None}
 
 def draw_timeline(
     run: DrillRun, summary: DrillSummary, title: str, finding: str, caption: Sequence[str]
-) -> "Figure":
+) -> Figure:
     timeline, outages = summary.timeline, summary.outages
     unit = next((name for name, s in _TIME_UNITS.items() if summary.duration_s >= 5 * s), "Seconds")
     unit_s = _TIME_UNITS[unit]
@@ -102,7 +102,7 @@ def draw_timeline(
 
 
 def _draw_requests(
-    axes: "Axes", app: ApplicationResult, edges: Sequence[float], step_s: float
+    axes: Axes, app: ApplicationResult, edges: Sequence[float], step_s: float
 ) -> None:
     """Rare requests get longer steps, because each would otherwise be a spike that hides others."""
     steps = len(app.succeeded)
@@ -118,7 +118,7 @@ def _draw_requests(
     axes.stairs(rates(app.failed), merged_edges, **FAILED)
 
 
-def draw_visibility(run: DrillRun, reader: ReaderResult, caption: Sequence[str]) -> "Figure":
+def draw_visibility(run: DrillRun, reader: ReaderResult, caption: Sequence[str]) -> Figure:
     visible = Counter({0.0: 0})
     for reads in run.events(Reads):
         visible.update(reads.visible_ms)

@@ -71,7 +71,7 @@ _METHOD: Final = (
         "assume independent failovers."
     ),
 )
-JUNIT_FAULTS: Final[dict[str, "junit.Fault"]] = {
+JUNIT_FAULTS: Final[dict[str, junit.Fault]] = {
     "violated": "failure",
     "breached": "failure",
     "unknown": "error",

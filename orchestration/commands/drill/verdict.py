@@ -31,7 +31,7 @@ class _Measurement(NamedTuple):
     interval: Interval
 
     @staticmethod
-    def of_seconds(value_s: float, least_s: float, most_s: float) -> "_Measurement":
+    def of_seconds(value_s: float, least_s: float, most_s: float) -> _Measurement:
         value, least, most = (round(1_000 * time_s, 0) for time_s in (value_s, least_s, most_s))
         return _Measurement(value, Interval(least, most))
 

@@ -1,26 +1,26 @@
 """Runs ``quorumeter estimate``: watches a primary that is in use, and changes nothing there."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from importlib import import_module
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import msgspec
 import numpy as np
 from msgspec.structs import replace
+from rich.console import Console
 from rich.text import Text
 
 from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.estimate.clients import Sessions
 from orchestration.commands.estimate.report import RUN_TYPE, EstimateRun, document
-from orchestration.commands.estimate.results import GRACE_S, Activity, estimate_costs, waits
+from orchestration.commands.estimate.results import GRACE_S, Activity, Prices, estimate_costs, waits
 from orchestration.config.limits import WATCHED
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.observer import Counters
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.observer import Counters, Observer, ReplicationState, Selection
 from orchestration.engines.interface.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError, ExitCode
 from orchestration.report.media import print_document
@@ -32,15 +32,6 @@ from orchestration.runs.folder import ESTIMATE, timestamp, to_json
 from orchestration.system.messages import print_message
 from orchestration.system.terminal import make_console, print_json, print_note, print_path
 from orchestration.text import exact, series
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rich.console import Console
-
-    from orchestration.commands.estimate.results import Prices
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.observer import Observer, ReplicationState, Selection
 
 # The commit rate varies, so a suggested duration is longer than the one that would just suffice.
 DURATION_MARGIN = 1.2

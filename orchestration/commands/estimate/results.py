@@ -11,13 +11,13 @@ The waits exclude queues for locks and connections. ``tests/cluster/forecasts`` 
 under workloads that have such queues.
 """
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
 
 import msgspec
 import numpy as np
+from numpy.typing import NDArray
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
 from orchestration.analysis.wait import MS_PER_S
@@ -25,11 +25,6 @@ from orchestration.commands.estimate.clients import Pool, fullest
 from orchestration.engines.interface.observer import Listing, Selection
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.text import count, ms, series
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from numpy.typing import NDArray
 
 # Standbys have this long to acknowledge the last commit that is counted.
 GRACE_S = 1.0

@@ -126,6 +126,6 @@ class Commits:
     def _logged(self, values: Collection[str]) -> Counter[str]:
         try:
             return occurrences(self._end_of_log(LOG_BYTES) if values else b"", values)
-        except (ClusterError, OSError):
+        except ClusterError, OSError:
             self._followed.clear()  # their commits could otherwise be noticed too late
             return Counter()

@@ -1,30 +1,26 @@
 """The chart of a search for the highest rate: a cluster sustains what lies left of the bend."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.saturate import results
+from orchestration.commands.saturate.results import QuorumResult, SaturationSummary, SearchRun
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.unknown import HiddenQuorum
 from orchestration.findings import wording
 from orchestration.findings.figure import UNRELIABLE
+from orchestration.findings.figure import Figure as Latency
 from orchestration.report import chart_marks, charts, marks
 from orchestration.report.chart_frame import add_note, explain, frame
 from orchestration.report.chart_labels import Label, label_line_ends
 from orchestration.report.charts import GREY, VERMILLION
 from orchestration.report.markup import plain
+from orchestration.runs.records import Run
 from orchestration.text import exact, series
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-    from orchestration.commands.saturate.results import QuorumResult, SaturationSummary, SearchRun
-    from orchestration.findings.figure import Figure as Latency
-    from orchestration.runs.records import Run
 
 ROOM: Final = 1.35
 LABEL_INCHES: Final = 0.3

@@ -1,20 +1,19 @@
 """Runs ``quorumeter saturate``: looks for the highest rate that each k sustains."""
 
-from __future__ import annotations
-
 import math
 import random
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 import msgspec
 
-from orchestration.analysis.search import Attempt, Next, next_step, trials_to_find
+from orchestration.analysis.search import Answer, Attempt, Next, next_step, trials_to_find
 from orchestration.analysis.stats import least_share
 from orchestration.commands.saturate.results import ANSWERS, is_rough, rate_in_words
 from orchestration.config import limits
-from orchestration.config.goal import FIRST_TASKS_PER_S, make_goal
+from orchestration.config.goal import FIRST_TASKS_PER_S, Goal, make_goal
+from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import (
     BURN_IN,
     REPORT_S,
@@ -30,24 +29,15 @@ from orchestration.findings.slo import check_slo, for_slo
 from orchestration.findings.threshold_results import why_no_request
 from orchestration.runner.benchmark import begin, describe_pace, resolve, run_benchmark
 from orchestration.runner.burn_in import check_workload_runs, run_burn_in
-from orchestration.runner.output import print_plan
+from orchestration.runner.measurement import Measurement
+from orchestration.runner.output import OutputOptions, print_plan
 from orchestration.runner.progress import announcement
 from orchestration.runs.folder import SATURATE
+from orchestration.runs.records import TrialRow
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_problem
 from orchestration.text import count, exact, ms
 from orchestration.trials.delivery import has_kept_up
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from orchestration.analysis.search import Answer
-    from orchestration.config.goal import Goal
-    from orchestration.config.request import SweepRequest
-    from orchestration.runner.measurement import Measurement
-    from orchestration.runner.output import OutputOptions
-    from orchestration.runs.records import TrialRow
-
 
 # The result is not known in advance, so the expected duration is that of finding this rate.
 EXAMPLE_RATE_PER_S = 5_000.0

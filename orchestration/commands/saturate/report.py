@@ -1,9 +1,8 @@
 """The report of a search for the highest rate: its page and ``saturation.json``."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 
 import msgspec
 
@@ -11,9 +10,17 @@ from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.chart import draw_rates
 from orchestration.commands.saturate.next_command import suggest
 from orchestration.commands.saturate.outcome import Status
-from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
+from orchestration.commands.saturate.results import (
+    ANSWERS,
+    Point,
+    QuorumResult,
+    SaturationSummary,
+    SearchRun,
+    summarise,
+)
 from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
+from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.unknown import HiddenQuorum
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
@@ -29,6 +36,7 @@ from orchestration.report.document import (
     Judgement,
     Prose,
     Table,
+    Tone,
     words,
 )
 from orchestration.report.incidents import (
@@ -43,17 +51,8 @@ from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
-from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
+from orchestration.runs.records import Run, UnreadableRunError, read_manifest, read_run
 from orchestration.text import ABSENT, fixed, latency_decimals
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-    from pathlib import Path
-
-    from orchestration.commands.saturate.results import Point, SaturationSummary
-    from orchestration.config.thresholds import Threshold
-    from orchestration.report.document import Tone
-    from orchestration.runs.records import Run
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
 BADGES: Mapping[Status, tuple[str, Tone]] = {
@@ -277,7 +276,7 @@ def _stored(run_dir: Path, run: Run) -> dict[int, QuorumResult]:
     try:
         content = read_json(run_dir / "saturation.json", RUN_DOCUMENT, dict)
         results = msgspec.convert(content["results"], list[QuorumResult])
-    except (OSError, LookupError, msgspec.MsgspecError):
+    except OSError, LookupError, msgspec.MsgspecError:
         return {}  # then results are computed from the trials
 
     def completed(result: QuorumResult) -> QuorumResult:

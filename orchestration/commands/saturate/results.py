@@ -3,10 +3,9 @@
 docs/reference/run-files.md explains the fields.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping, Sequence
 from statistics import median
-from typing import TYPE_CHECKING, Literal, NamedTuple, cast
+from typing import Literal, NamedTuple, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -16,13 +15,14 @@ from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import STATISTICS, Effect, effect_of
 from orchestration.commands.saturate.outcome import Outcome, Status, outcome_of
-from orchestration.config.thresholds import nouns_of
+from orchestration.config.goal import Goal
+from orchestration.config.thresholds import Threshold, nouns_of
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
     SeenQuorum,
 )
 from orchestration.findings import wording
-from orchestration.findings.configurations import RunVerdict, configurations_of
+from orchestration.findings.configurations import Configuration, RunVerdict, configurations_of
 from orchestration.findings.figure import UNRELIABLE, Figure
 from orchestration.findings.full_machine import is_full, is_machine_full
 from orchestration.findings.latencies import latency_figure
@@ -32,7 +32,14 @@ from orchestration.findings.validity import latency_refusal
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
+from orchestration.runs.records import (
+    WRITE,
+    Manifest,
+    Run,
+    TrialLatency,
+    TrialRow,
+    UnreadableRunError,
+)
 from orchestration.text import (
     ABSENT,
     count,
@@ -44,15 +51,6 @@ from orchestration.text import (
     plural,
     series,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from orchestration.config.goal import Goal
-    from orchestration.config.thresholds import Threshold
-    from orchestration.findings.configurations import Configuration
-    from orchestration.runs.records import Manifest, TrialRow
-
 
 SCHEMA = 1
 SearchOutcome = Literal["sustained", "at-least", "none", "unknown"]

@@ -1,8 +1,7 @@
 """The charts of a sweep: latency against the write quorum, by request name, and its percentiles."""
 
-from __future__ import annotations
-
 import textwrap
+from collections.abc import Collection, Sequence
 from itertools import chain, pairwise, product
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,10 +14,12 @@ from orchestration.commands.sweep.costs import leading_statistic, same_except_k
 from orchestration.commands.sweep.headline import finding_of, page_decimals
 from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.requests import decimals_of
+from orchestration.commands.sweep.results import Summary
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.config.limits import format_quorums
 from orchestration.findings import wording
-from orchestration.findings.configurations import measured_ms, response_times
+from orchestration.findings.configurations import Configuration, measured_ms, response_times
+from orchestration.findings.figure import Figure as Measured
 from orchestration.findings.figure import text_of
 from orchestration.findings.ranking import names_by_cost
 from orchestration.findings.validity import model_of
@@ -40,18 +41,12 @@ from orchestration.report.charts import (
     VERMILLION,
 )
 from orchestration.report.markup import plain
+from orchestration.runs.records import Run, TrialRow
 from orchestration.text import count, exact, plural, series, shortened, span
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-    from orchestration.commands.sweep.results import Summary
-    from orchestration.findings.configurations import Configuration
-    from orchestration.findings.figure import Figure as Measured
-    from orchestration.runs.records import Run, TrialRow
 
 # --------------------------------------------------------------------------------------------------
 # The main chart: latency against the write quorum, with the prediction.

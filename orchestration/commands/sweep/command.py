@@ -1,12 +1,11 @@
 """Runs ``quorumeter sweep``: a whole sweep, or the missing trials of one that was stopped."""
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -18,6 +17,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import (
     BURN_IN,
     QUORUM_COMMAND_S,
+    PlannedTrial,
     Scenario,
     expected_duration_s,
     expected_loading_s,
@@ -27,6 +27,7 @@ from orchestration.config.scenario import (
     records_of,
 )
 from orchestration.config.workers import Address
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.released import manifests
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
@@ -50,20 +51,12 @@ from orchestration.runner.progress import announcement
 from orchestration.runner.run_types import run_type_of
 from orchestration.runner.trial_table import TrialTable
 from orchestration.runs.folder import SCHEMA
-from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
+from orchestration.runs.pilot import Pilot
+from orchestration.runs.records import Run, TrialRow, UnreadableRunError, read_manifest, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, exact
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from orchestration.config.scenario import PlannedTrial
-    from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.runs.pilot import Pilot
-    from orchestration.runs.records import Run, TrialRow
-
 
 # A sweep that takes longer than this prints a warning, even with --quiet.
 LONG_S = 3_600.0

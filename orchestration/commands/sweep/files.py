@@ -1,7 +1,6 @@
 """The files of a sweep that programs read: its results as JSON and JUnit, and its histograms."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -12,30 +11,30 @@ from orchestration.commands.sweep.headline import page_decimals
 from orchestration.commands.sweep.outcome import Problem
 from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
-from orchestration.engines.interface.replica_check import worst_check
+from orchestration.engines.interface.replica_check import Parity, ReplicaParity, worst_check
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
-from orchestration.findings.configurations import measured_ms, response_times, valid_among
+from orchestration.findings.configurations import (
+    Configuration,
+    measured_ms,
+    response_times,
+    valid_among,
+)
 from orchestration.report import sections
 from orchestration.report.hgrm import to_hgrm
-from orchestration.report.junit import Case, Suite, render
+from orchestration.report.junit import Case, Fault, Suite, render
 from orchestration.report.markup import plain
 from orchestration.report.parity import describe_problem
 from orchestration.report.settings import flattened
 from orchestration.runs.folder import to_json
 from orchestration.runs.latest import CHART_FILE, PERF_SUMMARY_FILE
 from orchestration.runs.reasons import Code, Reason
+from orchestration.runs.records import Run
 from orchestration.system.files import MADE_BY
 from orchestration.text import count, seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
     from orchestration.commands.sweep.results import Summary
-    from orchestration.engines.interface.replica_check import Parity, ReplicaParity
-    from orchestration.findings.configurations import Configuration
-    from orchestration.report.junit import Fault
-    from orchestration.runs.records import Run
 
 
 def files(run: Run, summary: Summary) -> dict[str, bytes]:

@@ -9,9 +9,8 @@ other, whatever they measure:
 For example, 1,000/s without a delay leads to 180/s with a delay, and that at worst to 30/s.
 """
 
-from __future__ import annotations
-
 import math
+from collections.abc import Sequence
 from statistics import fmean
 from typing import TYPE_CHECKING, Final
 
@@ -27,13 +26,11 @@ from orchestration.load.contract.passwords import has_password
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
 from orchestration.runner.pilot import duration_at
 from orchestration.runs.reasons import Code
+from orchestration.runs.records import Run
 from orchestration.trials.delivery import was_delivered
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from orchestration.findings.configurations import Configuration
-    from orchestration.runs.records import Run
 
 # The fraction of the machine's highest rate that leaves cores idle. It is low, because a single
 # request needs more CPU time than one of many.

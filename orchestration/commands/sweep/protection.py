@@ -1,12 +1,11 @@
 """Puts the guarantees of a sweep's write quorum into words."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from orchestration.analysis.guarantees import guarantees, layout_of
+from orchestration.analysis.guarantees import Guarantees, guarantees, layout_of
 from orchestration.analysis.links import links_per_follower, same_links
-from orchestration.engines.interface.engine import OWN_RULE
+from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.engines.interface.unknown import (
     HiddenQuorum,
 )
@@ -15,10 +14,6 @@ from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.analysis.guarantees import Guarantees
-    from orchestration.engines.interface.engine import Engine
     from orchestration.runs.records import Run, TrialRow
 
 # The acknowledgment modes in which followers have a write on disk.

@@ -1,9 +1,8 @@
 """The report of a sweep."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from orchestration.commands.sweep import derived, requests, results, stale_keys, tables
 from orchestration.commands.sweep.cautions import badge, causes_of_marks, cautions
@@ -11,11 +10,11 @@ from orchestration.commands.sweep.charts import draw_quorums, draw_requests, dra
 from orchestration.commands.sweep.files import files
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.commands.sweep.parity import parity_line, parity_table
-from orchestration.commands.sweep.results import protection_in, summarise
+from orchestration.commands.sweep.results import Summary, protection_in, summarise
 from orchestration.config.scenario import BURN_IN
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.findings import threshold_results, wording
-from orchestration.findings.configurations import valid_among
+from orchestration.findings.configurations import Configuration, valid_among
 from orchestration.findings.figure import text_of
 from orchestration.report import sections
 from orchestration.report.document import Chart, Document, Judgement, Prose, Result, Terms
@@ -23,16 +22,8 @@ from orchestration.report.incidents import why_stopped
 from orchestration.report.marks import LEGEND, ORIGINS
 from orchestration.report.markup import code, literal
 from orchestration.runner.run_types import RunType
-from orchestration.runs.records import read_run
+from orchestration.runs.records import Run, read_run
 from orchestration.text import count, exact, plural, span
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from orchestration.commands.sweep.results import Summary
-    from orchestration.findings.configurations import Configuration
-    from orchestration.runs.records import Run
-
 
 # What a threshold limits, by its unit.
 MEASURES: Final = {"ms": "Latency", "/s": "Throughput", "%": "Error rate"}

@@ -1,14 +1,13 @@
 """The results of a custom workload by request name."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, merge_histograms
-from orchestration.findings.configurations import configurations_of, measured_ms
+from orchestration.findings.configurations import Configuration, configurations_of, measured_ms
 from orchestration.findings.figure import text_of
 from orchestration.findings.ranking import names_by_cost
 from orchestration.findings.wording import labeled
@@ -18,11 +17,6 @@ from orchestration.report.document import Column, Table, words
 from orchestration.report.marks import LEGEND
 from orchestration.runs.records import OperationRow, Run, TrialRow, response_histogram
 from orchestration.text import ABSENT, fixed, latency_decimals
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.findings.configurations import Configuration
 
 MOST_RARE_NAMES: Final = 3
 

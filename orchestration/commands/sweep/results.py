@@ -3,9 +3,7 @@
 docs/reference/run-files.md explains each field of the file.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import msgspec
 
@@ -14,6 +12,7 @@ from orchestration.commands.sweep.headline import headline, many_failures
 from orchestration.commands.sweep.next_command import has_fault, is_overloaded_application, suggest
 from orchestration.commands.sweep.outcome import EXIT_CODES, Cause, Outcome, Status, outcome_of
 from orchestration.commands.sweep.protection import Protection, protection
+from orchestration.errors import ExitCode
 from orchestration.findings import causes, wording
 from orchestration.findings.configurations import Configuration, RunVerdict
 from orchestration.findings.threshold_results import (
@@ -27,12 +26,8 @@ from orchestration.findings.waiting import Doubt
 from orchestration.findings.wording import listed
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.reasons import Code, merge_reasons
+from orchestration.runs.records import Run
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from orchestration.errors import ExitCode
-    from orchestration.runs.records import Run
-
 
 SCHEMA = 2
 

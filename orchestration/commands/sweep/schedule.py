@@ -11,31 +11,25 @@ If a follower is missing, each k that the others cannot meet is skipped. The swe
 a follower fails while k is being changed, or while the current k of an existing cluster needs it.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import replace
 from itertools import groupby
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from orchestration.commands.sweep.quick import measure_quickly
-from orchestration.config.scenario import burn_ins, expected_measuring_s, plan
+from orchestration.config.scenario import PlannedTrial, burn_ins, expected_measuring_s, plan
 from orchestration.errors import TooFewFollowersError
 from orchestration.findings.full_machine import was_cpu_withheld
 from orchestration.runner.burn_in import check_workload_runs, run_burn_in
 from orchestration.runner.forecast import planned_s
+from orchestration.runner.measurement import Measurement
 from orchestration.runner.pilot import run_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.reasons import Code
+from orchestration.runs.records import ConfigurationKey, TrialRow
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from orchestration.config.scenario import PlannedTrial
-    from orchestration.runner.measurement import Measurement
-    from orchestration.runs.records import ConfigurationKey, TrialRow
 
 REPEATED_SHARE: Final = 0.2
 """The most repeats, as a fraction of the planned trials. If more trials are distorted, the machine

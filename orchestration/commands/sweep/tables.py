@@ -1,10 +1,8 @@
 """The tables of a sweep's report."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import links_per_follower, nearest_first
 from orchestration.analysis.stats import SAMPLES_BEYOND, STATISTICS
@@ -13,19 +11,14 @@ from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
-from orchestration.findings.configurations import measured_ms, valid_among
+from orchestration.findings.configurations import Configuration, measured_ms, valid_among
 from orchestration.findings.figure import text_of
 from orchestration.report import sections
 from orchestration.report.bars import Bar, Bars
 from orchestration.report.document import Column, Table, words
 from orchestration.runs.engines import recorded_engine
+from orchestration.runs.records import Run, TrialRow
 from orchestration.text import ABSENT, exact, fixed, plural, series
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.findings.configurations import Configuration
-    from orchestration.runs.records import Run, TrialRow
 
 # More would push the headline off the screen, together with as many rows of the table.
 MOST_BARS = 12

@@ -78,7 +78,7 @@ class Row:
     refused: int = 0
     lost: int | None = None
     is_at_risk: bool = False
-    by_name: dict[str, "Row"] = field(default_factory=dict)
+    by_name: dict[str, Row] = field(default_factory=dict)
     errors: Counter[str] = field(default_factory=Counter)
 
     def add_named(self, name: str, named: Named) -> None:

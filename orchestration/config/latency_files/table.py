@@ -107,7 +107,7 @@ def _starts_with_header(numbered: Sequence[tuple[int, str]]) -> bool:
     """Whether the first line names a column of times, and the next row is data that fits it."""
     try:
         header, row, *_ = _rows(numbered)
-    except (UnreadableError, ValueError):  # a title need not be valid CSV, nor have a row below it
+    except UnreadableError, ValueError:  # a title need not be valid CSV, nor have a row below it
         return False
     if header.line != numbered[0][0] or not _is_header(header.cells):
         return False
@@ -237,7 +237,7 @@ def _is_clock(index: int, rows: Sequence[_Row]) -> bool:
     """Whether a column only ever increases, as row numbers and elapsed times do."""
     try:
         numbers = [float(row.cells[index].replace(",", ".")) for row in rows]
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return False
     return all(earlier < later for earlier, later in pairwise(numbers))
 

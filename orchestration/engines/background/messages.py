@@ -89,7 +89,7 @@ class Failure(msgspec.Struct, frozen=True, tag=True):
     attributes: dict[str, Any] = {}
 
     @classmethod
-    def of(cls, error: QuorumeterError) -> "Failure":
+    def of(cls, error: QuorumeterError) -> Failure:
         return cls(
             [(base.__module__, base.__name__) for base in type(error).__mro__],
             str(error),

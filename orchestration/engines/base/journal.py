@@ -136,7 +136,7 @@ def record_table(table: DrillTable) -> None:
 def recorded_table(name: str) -> DrillTable | None:
     try:
         return msgspec.convert(json.loads(read_bytes(table_path(name), STATE)), DrillTable)
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return None
 
 
@@ -237,7 +237,7 @@ def _read(path: Path) -> Entry | None:
     try:
         content = released.upgrade(path.name, read_bytes(path, STATE))
         return msgspec.convert(json.loads(content), Entry)
-    except (OSError, ValueError, RecursionError, msgspec.MsgspecError):
+    except OSError, ValueError, RecursionError, msgspec.MsgspecError:
         return None
 
 

@@ -124,7 +124,7 @@ def _output(program: Path, option: str) -> str:
             timeout=VERSION_TIMEOUT_S,
             check=False,
         ).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
 
 

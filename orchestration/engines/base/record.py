@@ -40,7 +40,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     command_k: int | None = None
 
     @classmethod
-    def parse(cls, text: str) -> "Record | None":
+    def parse(cls, text: str) -> Record | None:
         with suppress(msgspec.MsgspecError, RecursionError):
             return msgspec.json.decode(text, type=cls)
         return None

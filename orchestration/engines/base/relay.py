@@ -26,8 +26,6 @@ The relay exits when its standard input is closed. It uses threads because their
 accurate to 0.1 ms, and those of an event loop only to 1 ms.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random
@@ -36,11 +34,12 @@ import sys
 import threading
 import time
 from bisect import bisect_right
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import psutil
 
@@ -48,10 +47,7 @@ from orchestration.json_lines import Channel
 from orchestration.load.contract.sleeping import sleep_until
 from orchestration.system import network, processes
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    Delay = Callable[[], float]
+type Delay = Callable[[], float]
 
 HOST = "127.0.0.1"
 CHUNK_BYTES = 64 * 1024

@@ -33,7 +33,7 @@ def state_folder() -> Path:
         folder = folder.expanduser()  # older versions of platformdirs leave ~ if there is no home
         with suppress(FileNotFoundError):
             folder.stat()  # the home may be another user's
-    except (RuntimeError, PermissionError, NotADirectoryError):
+    except RuntimeError, PermissionError, NotADirectoryError:
         return _NO_FOLDER
     return folder
 
@@ -77,7 +77,7 @@ class StateFile:
         """
         try:
             text = read_bytes(self.path, STATE)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         try:
             return decode(text)

@@ -87,7 +87,7 @@ class EtcdServers(BaseCluster):
             if answer.is_error:
                 raise RefusedError(f"{url} rejected {path}: {answer.text.strip()}{_advice(answer)}")
             return dict(answer.json())
-        except (httpx.LocalProtocolError, UnicodeEncodeError):  # these quote the header
+        except httpx.LocalProtocolError, UnicodeEncodeError:  # these quote the header
             raise RefusedError(
                 "The password is not an etcd token. Remove any whitespace around it, and any "
                 "character outside ASCII."

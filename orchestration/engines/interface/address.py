@@ -122,7 +122,7 @@ def check_named_file(parameter: str, path: str, kind: FileKind) -> None:
         check_file(Path(path), kind)
     except FileLimitError as error:
         raise UsageError(why_unreadable(f"the file in {parameter}", error)) from None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
 
 

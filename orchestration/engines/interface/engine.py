@@ -356,7 +356,7 @@ class Engine:
         del ack
         return ()
 
-    def is_server(self, process: "psutil.Process") -> bool:
+    def is_server(self, process: psutil.Process) -> bool:
         """Whether a process is one of this engine's servers, and not a tunnel or a proxy."""
         return bool(self.program.name) and process.name().startswith(self.program.name)
 

@@ -23,7 +23,7 @@ class Identity(NamedTuple):
     member_ids: frozenset[str]
     address: str
 
-    def relation_to(self, other: "Identity") -> Relation:
+    def relation_to(self, other: Identity) -> Relation:
         if self.cluster_id and other.cluster_id:
             return Relation.SAME if self.cluster_id == other.cluster_id else Relation.OTHER
         if self.member_ids & other.member_ids or self.address == other.address:

@@ -3,14 +3,11 @@
 The module that `Engine.observer` names has ``create_observer(engine, spec, context)``.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from contextlib import AbstractContextManager
-
     import numpy as np
     from numpy.typing import NDArray
 

@@ -38,7 +38,7 @@ class Symptom(StrEnum):
     READ_ONLY = "read_only"
 
     @staticmethod
-    def first_of(symptoms: Iterable["Symptom"]) -> "Symptom":
+    def first_of(symptoms: Iterable[Symptom]) -> Symptom:
         return min(symptoms, key=list(Symptom).index, default=Symptom.ERROR)
 
 

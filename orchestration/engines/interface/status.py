@@ -46,7 +46,7 @@ class Node:
         return processes.tail(self.log_path, self.log_start) if self.log_path else "(no log)"
 
     @property
-    def process_state(self) -> "NodeState | None":
+    def process_state(self) -> NodeState | None:
         """Killed or frozen; None if its process is running, or is not on this machine."""
         if self.process is None:
             return None
@@ -202,7 +202,7 @@ class Written(NamedTuple):
     start: str
     writes: int
 
-    def since(self, earlier: "Written") -> int | None:
+    def since(self, earlier: Written) -> int | None:
         """The number of writes since then; None if the leader restarted or was replaced."""
         return self.writes - earlier.writes if self.start == earlier.start else None
 

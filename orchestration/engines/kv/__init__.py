@@ -38,7 +38,7 @@ class BuiltInStore(Engine):
     def disk_faults(self, ack: Ack) -> tuple[str, ...]:
         return ("wipe", "full-disk") if ack == "fsync" else ()
 
-    def is_server(self, process: "psutil.Process") -> bool:
+    def is_server(self, process: psutil.Process) -> bool:
         return any("kv_app" in word for word in process.cmdline())
 
     def reconnect(self, url: str) -> bool:

@@ -154,12 +154,12 @@ TOKEN_VARIABLE = "CLUSTER_TOKEN"  # noqa: S105 - the name of the variable, not a
 
 
 def _of_a_node(
-    read: Callable[Concatenate["NodeClient", str, P], R],
-) -> Callable[Concatenate["NodeClient", str, P], R]:
+    read: Callable[Concatenate[NodeClient, str, P], R],
+) -> Callable[Concatenate[NodeClient, str, P], R]:
     """Turn missing or malformed fields in a response into `ClusterError`."""
 
     @wraps(read)
-    def checked(control: "NodeClient", url: str, /, *args: P.args, **options: P.kwargs) -> R:
+    def checked(control: NodeClient, url: str, /, *args: P.args, **options: P.kwargs) -> R:
         try:
             return read(control, url, *args, **options)
         except UNREADABLE as error:
@@ -205,7 +205,7 @@ class NodeClient:
     def health(self, url: str, *, timeout_s: float = CONTROL_TIMEOUT_S) -> Health:
         return as_record(Health, self._call("GET", url, "/health", timeout_s=timeout_s))
 
-    def healths(self, urls: Collection[str]) -> "dict[str, Health | ClusterError]":
+    def healths(self, urls: Collection[str]) -> dict[str, Health | ClusterError]:
         """Each node's health, or why it did not respond within `LOOK_TIMEOUT_S`."""
         return ask_at_once(urls, lambda url: self.health(url, timeout_s=LOOK_TIMEOUT_S))
 
@@ -428,7 +428,7 @@ class NodeClient:
     def _body_of(response: httpx.Response, method: str, url: str, path: str) -> dict[str, Any]:
         try:
             body = response.json()
-        except (ValueError, RecursionError):  # not JSON, or nested too deeply
+        except ValueError, RecursionError:  # not JSON, or nested too deeply
             body = None
         error = body.get("error") if isinstance(body, dict) else None
         error = error if isinstance(error, dict) else {}

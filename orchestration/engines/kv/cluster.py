@@ -246,7 +246,7 @@ class KvCluster(BaseCluster):
         try:
             status = self._control.status(url, timeout_s=LOOK_TIMEOUT_S)
             return status["base_epoch"], status["contiguous"], status["max_seq"]
-        except (ClusterError, KeyError):
+        except ClusterError, KeyError:
             return NOTHING
 
     def isolate(self, node_id: str, *, is_on: bool) -> None:

@@ -136,7 +136,7 @@ class ComposeCluster(AttachedKvCluster):
                 f"{process.returncode}. The last lines of its output:\n{_tail(output)}"
             )
 
-    def _run(self, *arguments: str, timeout_s: float) -> "subprocess.CompletedProcess[str]":
+    def _run(self, *arguments: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
         return _run([*(self._command or []), *self._file, *arguments], timeout_s, self._environment)
 
 
@@ -178,7 +178,7 @@ def _environment(spec: ClusterSpec) -> dict[str, str]:
 
 def _run(
     command: Sequence[str], timeout_s: float, environment: Mapping[str, str] | None = None
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     # In a new session, so that Ctrl-C in the terminal does not reach Docker during the clean-up.
     try:
         return subprocess.run(  # noqa: S603 - docker, by name, with the project's own arguments

@@ -229,7 +229,7 @@ class KvSession:
             symptom = Symptom.TIMED_OUT if isinstance(problem, TimeoutError) else Symptom.REFUSED
             detail = f"{self._url}: {problem.strerror or problem}"
             error = ProbeError(symptom, detail, is_definite=False)
-        except (HTTPException, ValueError, RecursionError):  # their messages can have the token
+        except HTTPException, ValueError, RecursionError:  # their messages can have the token
             detail = f"the request is invalid, or {_NOT_A_NODE}"
             error = ProbeError(Symptom.ERROR, detail, is_definite=False)
         if not isinstance(error, _MissingKeyError):
@@ -241,7 +241,7 @@ def _error_of(status: int, body: bytes) -> ProbeError:
     symptom = _SYMPTOMS.get(status, Symptom.ERROR)
     try:
         failure = msgspec.json.decode(body, type=dict[str, _Failure])["error"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         reason = "the proxy cannot reach a node" if status in _SYMPTOMS else _NOT_A_NODE
         return ProbeError(symptom, f"{reason} (HTTP {status})", is_definite=False)
     error_type = _ERROR_TYPES.get(failure.code, ProbeError)

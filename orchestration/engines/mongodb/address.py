@@ -125,7 +125,7 @@ def _check_with_pymongo(parts: ConnectionString, query: str, option: str) -> Non
             raise UsageError(
                 f"{option}: the file in the URL parameter {name} cannot be read: {error.strerror}."
             ) from None
-        except (PyMongoError, ValueError, TypeError):
+        except PyMongoError, ValueError, TypeError:
             raise UsageError(
                 f"{option}: the value of the URL parameter {name} is not valid. Change or remove "
                 "it."
@@ -138,7 +138,7 @@ def _check_with_pymongo(parts: ConnectionString, query: str, option: str) -> Non
     try:
         # With the plain scheme, the parser looks nothing up.
         uri_parser.parse_uri(f"mongodb://{parts.login}{parts.hosts}/{parts.database}")
-    except (PyMongoError, ValueError):
+    except PyMongoError, ValueError:
         raise UsageError(
             f"{option} has an invalid user, host or database. Percent-encode special characters, "
             f"and use one of the forms {FORMS}."

@@ -1,7 +1,6 @@
 """Control connections to MongoDB with PyMongo: to one member, or to find the primary."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -15,8 +14,6 @@ from orchestration.load.contract.mongodb import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from pymongo import MongoClient
     from pymongo.server_description import ServerDescription
 

@@ -4,16 +4,16 @@ Clients specify with each write how many members must acknowledge it, so no sett
 members elect their primary. A member that rejoins with writes that the others lack rolls them back.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlencode, urlsplit
 
+import psutil
 from msgspec.structs import replace
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
@@ -23,6 +23,8 @@ from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.base.ownership import write_secret
 from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.probe import TABLE_PREFIX
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Server
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.mongodb import MONGODB, runbook
 from orchestration.engines.mongodb.address import ConnectionString, w_of
@@ -47,13 +49,7 @@ from orchestration.system.network import HOST
 from orchestration.text import count
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    import psutil
     from pymongo import MongoClient
-
-    from orchestration.engines.interface.revealed import Revealed
-    from orchestration.engines.interface.server import Server
 
 COLLECTION = "kv"
 # Our own writes wait for no secondary. By default, they would wait for a majority.

@@ -187,7 +187,7 @@ def _servers(options: Options) -> list[Server]:
 def _login_name() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # OSError since Python 3.13
+    except KeyError, OSError:  # OSError since Python 3.13
         raise ValueError("Your user ID has no name. Name the database's user in the URL") from None
 
 

@@ -1,20 +1,21 @@
 """An existing cluster with semi-synchronous replication."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from abc import abstractmethod
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.journal import recorded_settings
 from orchestration.engines.base.record import Record
 from orchestration.engines.base.released_journal import key_in_use
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.managers import service_named
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Role, Server, is_same_process
 from orchestration.engines.interface.status import Quorum
 from orchestration.engines.mysql import MARIADB, MYSQL, record, safety
@@ -33,13 +34,6 @@ from orchestration.engines.mysql.revealed import reveal
 from orchestration.engines.mysql.server import IDENTITY, server_from
 from orchestration.errors import ClusterError
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.revealed import Revealed
-
 
 # What a run does to its table. There is no table of this name, so that these statements only fail,
 # and the error says whether the user lacks the privilege.

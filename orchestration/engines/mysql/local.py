@@ -1,15 +1,17 @@
 """A semi-synchronous cluster on this machine: starts the servers, and promotes a replica."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
 from abc import abstractmethod
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, ClassVar
+from pathlib import Path
+from typing import Any, ClassVar
 from urllib.parse import urlsplit
+
+import psutil
 
 from orchestration.engines.base.dump import read_dump
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
@@ -17,21 +19,13 @@ from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.interface.polling import wait_until, with_retries
+from orchestration.engines.interface.status import Promotion
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
 from orchestration.engines.mysql.address import USER
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from pathlib import Path
-
-    import psutil
-
-    from orchestration.engines.interface.status import Promotion
-
 
 ACCOUNTS_FILE = "accounts.sql"
 # The account that makes a server read-only, which our usual one may no longer be permitted to do.

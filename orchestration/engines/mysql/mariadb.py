@@ -1,19 +1,14 @@
 """What is specific to MariaDB: a commit waits for at most one replica, and a GTID is a number."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any
 
 from orchestration.engines.base.cluster import by_location
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.mysql.attached import AttachedSemiSync
 from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
 from orchestration.engines.mysql.queries import SemiSyncQueries
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
 
 SETTING = "rpl_semi_sync_master_enabled"
 ACCOUNTS = """SET sql_log_bin = 0;

@@ -4,21 +4,16 @@ Version 8.0.22 introduced the terms source and replica in statements, and 8.0.26
 uses them in its variables. A deployment may use the older terms in either.
 """
 
-from __future__ import annotations
-
 import re
 import sys
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any
 
 from orchestration.engines.base.cluster import by_location
 from orchestration.engines.mysql.attached import AttachedSemiSync
 from orchestration.engines.mysql.dialect import Dialect
 from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
 from orchestration.engines.mysql.queries import SemiSyncQueries, with_mariadb_names
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
 
 SWITCHES = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'rpl_semi_sync_(master|source)_enabled'"
 

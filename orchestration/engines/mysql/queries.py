@@ -4,11 +4,10 @@ If too few replicas acknowledge a commit in time, the primary stops waiting, and
 error: only a status variable counts the unacknowledged commits.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from abc import abstractmethod
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -20,8 +19,6 @@ from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.mysql.url import server_of
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     import pymysql  # noqa: F401 - for the base class
 
     from orchestration.load.contract.mysql.connector import Connector

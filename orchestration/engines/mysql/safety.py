@@ -1,7 +1,5 @@
 """What every command checks and reports before it writes to an existing MySQL or MariaDB server."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from orchestration.load.contract.mysql.url import TlsMode

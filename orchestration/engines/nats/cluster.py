@@ -4,12 +4,11 @@ The stream keeps the last message of each subject, as a key-value store does. A 
 acknowledged by a majority of the replicas, so a sweep varies their number, not the write quorum.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from base64 import b64decode, urlsafe_b64decode
-from typing import TYPE_CHECKING, Any, BinaryIO
+from collections.abc import Mapping, Sequence
+from typing import Any, BinaryIO
 from urllib.parse import urlsplit
 
 from orchestration.analysis.guarantees import majority_quorum
@@ -18,10 +17,6 @@ from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST, free_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
 
 ANSWER_TIMEOUT_S = 5.0
 ELECTION_POLL_S = 0.25

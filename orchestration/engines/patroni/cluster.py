@@ -4,12 +4,11 @@ Patroni starts the servers, writes ``synchronous_standby_names``, detects a prim
 promotes a standby. k=0 is ``synchronous_mode: off``; any other k is ``synchronous_node_count``.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 import psutil
@@ -20,6 +19,7 @@ from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
 from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.status import ClusterInfo
 from orchestration.engines.patroni import SERVER, runbook
 from orchestration.engines.postgres.local import (
     LOCALE,
@@ -34,11 +34,6 @@ from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.engines.interface.status import ClusterInfo
 
 # The shortest times that Patroni allows, in seconds; its defaults are 30, 10, 10 and 300. With
 # primary_start_timeout above 0, it would restart a crashed primary instead of promoting a standby.

@@ -223,7 +223,7 @@ def _parameters_of(address: str) -> Parameters:
 
     try:
         parameters = psycopg.conninfo.conninfo_to_dict(address)
-    except (psycopg.Error, UnicodeError):
+    except psycopg.Error, UnicodeError:
         parameters = None
     # libpq would take a fragment as part of a name, and ignore everything after a null character.
     if parameters is None or "\0" in address or (scheme_of(address) and "#" in address):

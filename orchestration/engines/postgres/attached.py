@@ -1,18 +1,19 @@
 """An existing PostgreSQL cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.record import Record
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Role, Server, is_same_process
 from orchestration.engines.interface.status import FollowerPosition, Leftover, Positions, Quorum
 from orchestration.engines.postgres import pending, record, restoring, safety
@@ -45,13 +46,6 @@ from orchestration.engines.postgres.syntax import (
 )
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.text import exact, series
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from orchestration.analysis.guarantees import QuorumSetting
-    from orchestration.engines.interface.revealed import Revealed
-
 
 IS_PRIMARY_WITH_SCHEMA = (
     "SELECT NOT pg_is_in_recovery() AND to_regnamespace('quorumeter') IS NOT NULL"

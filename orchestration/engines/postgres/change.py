@@ -37,7 +37,7 @@ class Change:
     readings: Sequence[Reading]
 
     @classmethod
-    def by_owner(cls, policy: Policy) -> "Change":
+    def by_owner(cls, policy: Policy) -> Change:
         """Narrow the policy to the standbys that the setting is to list."""
         readings = [*map(Reading.of, policy.readings)]
         seen = _with_every_standby(policy, readings)
@@ -55,7 +55,7 @@ class Change:
         return cls(policy, readings)
 
     @classmethod
-    def under_manager(cls, policy: Policy) -> "Change":
+    def under_manager(cls, policy: Policy) -> Change:
         """Use only the readings that show a manager's configuration.
 
         It may lower k while a standby is missing, and list one that has rejoined only later.

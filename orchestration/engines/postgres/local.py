@@ -1,15 +1,17 @@
 """PostgreSQL on this machine: starts the servers, and promotes a standby."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
 import signal
 import sys
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, ClassVar
+from pathlib import Path
+from typing import ClassVar
 from urllib.parse import urlsplit
+
+import psutil
 
 from orchestration.engines.base.dump import read_dump
 from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
@@ -17,21 +19,13 @@ from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.status import Node, Promotion
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.queries import SETTING, PostgresServers
 from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.network import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
-    from pathlib import Path
-
-    import psutil
-
-    from orchestration.engines.interface.status import Node, Promotion
-
 
 USER = "quorumeter"
 PARAMETERS = {

@@ -1,29 +1,34 @@
 """Reads the state of a PostgreSQL primary that is in use, with SELECT statements only."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time
 from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
 from msgspec.structs import replace
+from numpy.typing import NDArray
 
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.observer import (
     Client,
     Counters,
     Listing,
+    Observer,
     Selection,
     SessionGroup,
 )
+from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres, Receiver
 from orchestration.engines.postgres.managers import title_of
 from orchestration.engines.postgres.queries import error_of
+from orchestration.engines.postgres.state import State
 from orchestration.engines.postgres.syntax import (
     listed_names,
     literal,
@@ -31,17 +36,6 @@ from orchestration.engines.postgres.syntax import (
     standbys_to_list,
 )
 from orchestration.errors import UsageError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from numpy.typing import NDArray
-
-    from orchestration.engines.interface.context import ClusterContext
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.observer import Observer
-    from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.engines.postgres.state import State
 
 # By what an acknowledgment means: the position that counts, and that of the step before it.
 POSITIONS = {"memory": ("write", "sent"), "fsync": ("flush", "write"), "apply": ("replay", "flush")}

@@ -90,7 +90,7 @@ class Setting(NamedTuple):
         try:
             number, factor = _quantity(self.in_files)
             return number * factor / math.prod(_quantity(self.unit)) if factor else number
-        except (ValueError, KeyError, ZeroDivisionError):
+        except ValueError, KeyError, ZeroDivisionError:
             return math.nan
 
 

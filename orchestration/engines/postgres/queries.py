@@ -5,11 +5,10 @@ Two settings of the primary decide what a commit waits for: ``synchronous_standb
 connected, a commit waits indefinitely; if its client gives up, the write stays on the primary.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -22,8 +21,6 @@ from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.postgres import FREE_CONNECTIONS, refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
     import psycopg
 
 

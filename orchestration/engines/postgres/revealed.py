@@ -82,7 +82,7 @@ class Reading(NamedTuple):
     logical_slots: str = ""
 
     @classmethod
-    def of(cls, revealed: Revealed) -> "Reading":
+    def of(cls, revealed: Revealed) -> Reading:
         settings, k = revealed.settings, revealed.quorum
         names = settings.get(STANDBY_NAMES)
         level = settings.get("synchronous_commit", "")

@@ -1,8 +1,6 @@
 """The replication in force on a PostgreSQL primary, and what it survives right now; pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import msgspec
 
@@ -19,9 +17,6 @@ from orchestration.engines.postgres.syntax import (
     quorum_of,
 )
 from orchestration.text import count
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 class StandbyState(msgspec.Struct, frozen=True, kw_only=True):

@@ -10,13 +10,13 @@ but not at 10/s, the median latency of WAIT then equals the interval between wri
 Redis 7.0 sets the option.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, ClassVar
+from pathlib import Path
+from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
 from msgspec.structs import replace
@@ -25,7 +25,19 @@ from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
-from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.revealed import Revealed
+from orchestration.engines.interface.server import Server
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.interface.status import (
+    ClusterInfo,
+    FollowerPosition,
+    Positions,
+    Promotion,
+    Quorum,
+    Written,
+)
 from orchestration.engines.valkey import runbook
 from orchestration.engines.valkey.address import (
     DEFAULT_PORT,
@@ -43,17 +55,6 @@ from orchestration.engines.valkey.server import server_from
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-    from pathlib import Path
-
-    from orchestration.engines.interface.context import ClusterContext
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.revealed import Revealed
-    from orchestration.engines.interface.server import Server
-    from orchestration.engines.interface.spec import ClusterSpec
-    from orchestration.engines.interface.status import ClusterInfo, Promotion
 
 SCAN_KEYS = 1_000
 # The last logical database that servers have by default.
@@ -410,7 +411,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         try:
             if not all(map(self._syncs_each_write, (self.leader_url, *self.follower_urls))):
                 return "memory"
-        except (ClusterError, KeyError):  # a managed service can refuse or omit the settings
+        except ClusterError, KeyError:  # a managed service can refuse or omit the settings
             return "unknown"
         # Even an excluded replica can acknowledge a write.
         named = len(self.distinct_followers(self.follower_urls))

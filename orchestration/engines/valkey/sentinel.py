@@ -77,7 +77,7 @@ def ask_sentinel(
         try:
             # A Sentinel without a password rejects AUTH, and need not learn that of the servers.
             return _discover(connect(), address.service)
-        except (redis.AuthenticationError, NoPermissionError):
+        except redis.AuthenticationError, NoPermissionError:
             if not password:
                 raise
         return _discover(connect(address.sentinel_user, password), address.service)

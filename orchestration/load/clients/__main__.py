@@ -1,25 +1,21 @@
 """Runs a group of clients that serves the requests of `orchestration.load.contract.clients`."""
 # ruff: noqa: E402 - gevent has to replace blocking functions before other modules import them
 
-from __future__ import annotations
-
 from gevent import monkey
 
 monkey.patch_all()
 
 import sys
 from collections import deque
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
 from orchestration.json_lines import Channel
 from orchestration.load.clients.group import Group
 from orchestration.load.contract.clients import ClientsPlan
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 Request = list[Any]
 

@@ -6,29 +6,22 @@ idempotency keys, such a write is retried after a failover. It is recorded as on
 lasted from the first request to the last response.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
+from collections.abc import Callable
 from functools import partial
 from heapq import heappop, heappush
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import gevent
 import msgspec
 
 from orchestration.load.contract.clients import ONCE, ONCE_SHARE, READ_SHARE, ClientsPlan, LossCheck
 from orchestration.load.drivers.base import UNDER_ACKNOWLEDGED, Committed, DriverError, Read, Write
-from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
+from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Client, Exchange, Request, now_ns
 from orchestration.load.sending.sockets import open_client
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from orchestration.load.sending.client import Client
-
 
 # How long a client waits after an error.
 PAUSE_NS = 20 * NS_PER_MS
@@ -224,7 +217,7 @@ class Group:
             raise SystemExit(str(error)) from error
         try:
             client.prepare(self._plan.write_quorum)
-        except (DriverError, ValueError):
+        except DriverError, ValueError:
             client.close()
             self._schedule(now_ns() + PAUSE_NS, lambda: self._connect(url, then))
         else:

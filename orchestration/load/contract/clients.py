@@ -13,8 +13,6 @@ request 3 is the line ``[3, REPLY]``.
   and exit.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -47,5 +47,5 @@ def read_first_failures(folder: Path) -> list[FirstFailure]:
     try:
         content = (folder / FIRST_FAILURES_FILE).read_bytes()
         return msgspec.json.Decoder(FirstFailure).decode_lines(content)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return []

@@ -11,17 +11,13 @@ split into groups of 7 bits.
 Locust's process imports this module, so it does without NumPy.
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 import zlib
 from bisect import bisect_left
+from collections.abc import ItemsView, Iterable, Iterator
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import ItemsView, Iterable, Iterator
+from typing import Final
 
 SIGNIFICANT_BITS: Final = 11
 # The buckets have this many different widths, and end at 73 minutes.

@@ -1,8 +1,6 @@
 """What load to offer: the plan of a run, and each process's share of it. Pure."""
 # ruff: noqa: RUF009 - `_setting` makes a field.
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass, field, fields

@@ -1,12 +1,9 @@
 """What the tool and the load generator both need to know about a connection to PostgreSQL."""
 
-from __future__ import annotations
-
+from collections.abc import Container
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Container
-
     from psycopg.errors import Diagnostic, Error
 
 # Tells the connections of this tool from those of others, unless the URL has an application_name.

@@ -5,13 +5,13 @@ Each process appends a row per second to its `timeline-<index>.csv`, and at the 
 not depend on the number of processes.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from pathlib import Path
+from typing import Any, NamedTuple, Self
 
 import msgspec
 
@@ -20,11 +20,6 @@ from orchestration.load.contract.histogram import LatencyCounts, decode_histogra
 from orchestration.load.contract.renaming import put_in_place
 from orchestration.load.contract.silences import Silence, longest
 from orchestration.load.contract.tasks import Tasks, merged_tasks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from pathlib import Path
-
 
 SCHEMA = 2
 QUANTITIES = ("response", "service", "send_delay", "uncorrected")

@@ -3,21 +3,14 @@
 `stream` is the number of a client: each has random numbers of its own.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import secrets
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from random import Random
+from typing import NamedTuple
 
-from orchestration.load.contract.plan import MIN_VALUE_BYTES, NS_PER_S
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from random import Random
-
-    from orchestration.load.contract.plan import LoadPlan, Share
-
+from orchestration.load.contract.plan import MIN_VALUE_BYTES, NS_PER_S, LoadPlan, Share
 
 # YCSB's constants: the exponent of its zipfian and latest choices, the longest scan, and the hot
 # set's share of the keys and of the requests.

@@ -6,19 +6,13 @@ all connections in one loop. A `Driver` wraps a client library and blocks until 
 which costs the load generator more CPU time, unless it is a `PollableDriver`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Mapping, Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
-from urllib.parse import urlsplit
+from typing import Any, NamedTuple, Protocol
+from urllib.parse import SplitResult, urlsplit
 
 from orchestration.load.contract.passwords import has_password
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-    from urllib.parse import SplitResult
-
 
 UNDER_ACKNOWLEDGED = "under_acknowledged"
 

@@ -1,18 +1,14 @@
 """The client of etcd: encodes calls of its HTTP and JSON gateway, and decodes the answers."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
 import msgspec
 
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
 from orchestration.load.drivers.http import HTTP_OK, HttpProtocol
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 # gRPC's codes (grpc.io/docs/guides/status-codes) for requests that had no effect: invalid argument,
 # unauthenticated. After "resource exhausted" a write may have taken effect.
@@ -101,7 +97,7 @@ class EtcdProtocol(HttpProtocol):
             if isinstance(operation, Read):
                 return b64decode(reply.kvs[0].value).decode() if reply.kvs else None
             return Committed(None, (int(reply.header.revision),))
-        except (msgspec.MsgspecError, ValueError):
+        except msgspec.MsgspecError, ValueError:
             return DriverError("bad_reply", definite=False)
 
 

@@ -1,10 +1,9 @@
 """HTTP/1.1 without I/O, for the clients that speak it."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import deque
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from collections.abc import Callable
+from typing import Any, ClassVar, NamedTuple
 from urllib.parse import urlsplit
 
 import httptools
@@ -14,9 +13,6 @@ from orchestration.load.drivers.base import (
     DriverError,
     WireProtocol,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 HTTP_OK = 200
 _BODY_LENGTHS = frozenset({b"content-length", b"transfer-encoding"})
@@ -79,7 +75,7 @@ class HttpConnection:
         if data:
             try:
                 self._parser.feed_data(data)
-            except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            except httptools.HttpParserError, httptools.HttpParserUpgrade:
                 return None
         else:
             self._end()

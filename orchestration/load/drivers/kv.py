@@ -1,18 +1,14 @@
 """The client of the built-in store: encodes its HTTP calls and decodes the answers."""
 
-from __future__ import annotations
-
 import functools
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import msgspec
 
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
 from orchestration.load.drivers.http import HTTP_OK, HttpProtocol
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
 
 _HTTP_NOT_FOUND = 404
 # The store's error code for a write quorum that it cannot have.

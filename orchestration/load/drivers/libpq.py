@@ -1,20 +1,15 @@
 """Executes statements with libpq's non-blocking calls, at a fraction of a cursor's CPU time."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 import psycopg
+from psycopg.abc import PQGen
 from psycopg.adapt import PyFormat, Transformer
 from psycopg.errors import error_from_result
 from psycopg.pq import ExecStatus
+from psycopg.pq.abc import PGresult
 from psycopg.waiting import Ready, Wait
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from psycopg.abc import PQGen
-    from psycopg.pq.abc import PGresult
 
 # Per connection. The server parses any further statement each time that it is sent.
 MAX_PREPARED = 100

@@ -4,14 +4,14 @@ A commit that has stopped waiting for a replica succeeds without a warning. So t
 counts such commits (`orchestration.engines.mysql.queries`).
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pymysql
+from pymysql.connections import Connection
 from pymysql.constants import COMMAND
 
 from orchestration.load.contract.mysql.connector import (
@@ -25,11 +25,6 @@ from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
 from orchestration.load.drivers.pool import PollableDriver
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from pymysql.connections import Connection
 
 TABLE = "quorumeter.kv"
 UPSERT = (

@@ -1,10 +1,9 @@
 """Runs a user's SQL on MariaDB and MySQL, with PyMySQL."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pymysql
 
@@ -20,9 +19,6 @@ from orchestration.load.drivers import sql
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.drivers.mariadb import NAME_COLUMNS, THREAD_COLUMNS, free_connections
 from orchestration.load.drivers.sql import InvalidSqlError, Parameters, Rows, Session
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 CODES = {
     1_213: sql.DEADLOCK,

@@ -4,16 +4,16 @@ Each write says how many members must have it (``w``), the primary among them: k
 w = k + 1. The URL says the rest, as for any client: ``?journal=true``, or ``?w=majority``.
 """
 
-from __future__ import annotations
-
 import re
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 import pymongo
+from pymongo.collection import Collection
 from pymongo.errors import NotPrimaryError, PyMongoError, ServerSelectionTimeoutError, WTimeoutError
 
 from orchestration.load.contract.mongodb import (
@@ -39,11 +39,6 @@ from orchestration.load.drivers.base import (
     parse_target,
 )
 from orchestration.load.drivers.pool import CONNECTIONS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pymongo.collection import Collection
 
 CLOSE_TIMEOUT_S = 0.05
 _ERROR_NAMES: dict[type, str] = {

@@ -4,11 +4,10 @@ A write is a message to the key's subject. The stream keeps the last message of 
 its leader replies once a majority of its replicas has the message.
 """
 
-from __future__ import annotations
-
 import secrets
 from base64 import b64decode, urlsafe_b64encode
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -21,9 +20,6 @@ from orchestration.load.drivers.base import (
     Write,
     parse_target,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 STREAM = "quorumeter"
 # JetStream's error code when a stream has no message with this subject.

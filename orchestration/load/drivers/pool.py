@@ -3,8 +3,6 @@
 It takes about half of the connections that the server has free, and leaves the rest to others.
 """
 
-from __future__ import annotations
-
 import math
 from abc import abstractmethod
 from contextlib import suppress

@@ -4,18 +4,19 @@ A commit waits for standbys until it is cancelled; there is no timeout. A cancel
 undo the commit, which succeeds with a warning: such a write is under-acknowledged.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, urlencode
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
+from psycopg.errors import Diagnostic
+from psycopg.pq.abc import PGresult
 
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.postgres import (
@@ -36,12 +37,6 @@ from orchestration.load.drivers.base import (
 )
 from orchestration.load.drivers.libpq import Statements
 from orchestration.load.drivers.pool import PENDING, PollableDriver
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from psycopg.errors import Diagnostic
-    from psycopg.pq.abc import PGresult
 
 TABLE = "quorumeter.kv"
 UPSERT = (
@@ -120,7 +115,7 @@ class PostgresDriver(PollableDriver[Login]):
             servers = [(str(host), str(port)) for host, port in json.loads(comment or "[]")]
         except psycopg.Error as error:
             raise DriverError("unreachable", definite=True, detail=str(error)) from error
-        except (TypeError, ValueError):  # the user has created the table, with another comment
+        except TypeError, ValueError:  # the user has created the table, with another comment
             return []
         finally:
             self._idle.put(connection)

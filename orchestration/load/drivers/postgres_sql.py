@@ -1,15 +1,14 @@
 """Runs a user's SQL on PostgreSQL, with libpq's non-blocking calls and prepared statements."""
 
-from __future__ import annotations
-
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import psycopg
 from gevent import get_hub
+from psycopg.pq.abc import PGresult
 
 from orchestration.load.contract.postgres import (
     CONNECT_TIMEOUT_S,
@@ -20,11 +19,6 @@ from orchestration.load.contract.postgres import (
 from orchestration.load.drivers import postgres, sql
 from orchestration.load.drivers.base import DriverError, UnderAcknowledgedError
 from orchestration.load.drivers.sql import InvalidSqlError, Parameters, Rows, Session
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from psycopg.pq.abc import PGresult
 
 CODES = {"40P01": sql.DEADLOCK, "40001": sql.SERIALIZATION, "55P03": sql.LOCK_TIMEOUT}
 # The SQLSTATE classes of syntax errors, unknown objects, missing privileges and missing features.

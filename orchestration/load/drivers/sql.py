@@ -1,20 +1,15 @@
 """The interface of a connection that runs a user's own SQL, in transactions."""
 
-from __future__ import annotations
-
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from orchestration.load.contract.mysql.url import URL as MYSQL_URL
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.drivers.base import DriverError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 Parameters = Sequence[Any] | Mapping[str, Any]
 Rows = list[tuple[Any, ...]]

@@ -10,10 +10,9 @@ WAITAOF may wait for a second: a replica acknowledges before it has synced (``be
 source), and again only when it is asked, or once a second (``replicationCron``).
 """
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from orchestration.load.contract.valkey import (
@@ -34,9 +33,6 @@ from orchestration.load.drivers.base import (
     parse_target,
 )
 from orchestration.load.drivers.tls import TlsConnection
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 
 class Command(NamedTuple):
@@ -142,7 +138,7 @@ class ValkeyConnection:
         try:
             for reply in self._replies():
                 self._take(reply, outcomes)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             # Replies can no longer be matched to commands.
             self.is_open = False
             outcomes = [DriverError("bad_reply", definite=False) for _ in range(self._waiting)]

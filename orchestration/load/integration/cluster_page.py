@@ -4,11 +4,10 @@ It knows nothing of the cluster: see `contract.live`. It answers its routes with
 overhead would delay the load.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import sys
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
@@ -25,8 +24,6 @@ from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.integration.web_guard import leave_names_to_us, own_names, why_foreign
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
     from locust.web import WebUI
 
     from orchestration.load.contract.results import TimelineRow

@@ -13,22 +13,18 @@ head start, but not slow logins. It is None if the load has no set duration, as 
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
 
-from __future__ import annotations
-
 import logging
 import sys
+from argparse import Namespace
+from collections.abc import Callable, Sequence
 from copy import copy
 from types import MethodType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import locust.main
 from locust.runners import LocalRunner, MasterRunner
 
 from orchestration.load.integration.file_settings import reserved_values
-
-if TYPE_CHECKING:
-    from argparse import Namespace
-    from collections.abc import Callable, Sequence
 
 logger = logging.getLogger(__name__)
 _create_environment = locust.main.create_environment

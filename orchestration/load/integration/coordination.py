@@ -6,27 +6,21 @@ the only process sends them to itself.
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import gevent
 from gevent.event import Event
 from locust import log
+from locust.env import Environment
 from locust.runners import MasterRunner, WorkerRunner
 
 from orchestration.load.contract.plan import Share
+from orchestration.load.contract.results import TimelineRow, TrialResult
 from orchestration.load.measuring.recorder import ResultFiles
 from orchestration.load.sending.client import now_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from locust.env import Environment
-
-    from orchestration.load.contract.results import TimelineRow, TrialResult
 
 USAGE_EXIT_CODE = 2
 FAILED_EXIT_CODE = 1

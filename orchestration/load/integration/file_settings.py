@@ -6,13 +6,14 @@ file defines. Quorumeter decides how many users run, for how long, and in which 
 # mypy: disable-error-code="no-untyped-call"
 # Locust's parser is not typed.
 
-from __future__ import annotations
-
 import os
+from argparse import Action
+from collections.abc import Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from locust.argument_parser import (
+    LocustArgumentParser,
     LocustConfigParser,
     get_empty_argument_parser,
     get_parser,
@@ -21,12 +22,6 @@ from locust.argument_parser import (
 
 from orchestration.load.contract import user_folders
 from orchestration.load.integration import options
-
-if TYPE_CHECKING:
-    from argparse import Action
-    from collections.abc import Sequence
-
-    from locust.argument_parser import LocustArgumentParser
 
 # Locust's own options that a user may set.
 ALLOWED = frozenset(

@@ -2,25 +2,29 @@
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
 
-from __future__ import annotations
-
 import logging
 import os
 import sys
 import time
+from argparse import Namespace
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import gevent
-from flask import Response, jsonify, request
+from flask import Flask, Response, jsonify, request
 from flask_login import current_user
 from gevent.pool import Group
-from locust.argument_parser import ui_extra_args_dict
+from locust import User
+from locust.argument_parser import LocustArgumentParser, ui_extra_args_dict
+from locust.env import Environment
+from locust.event import Events
 from locust.runners import STATE_RUNNING, STATE_SPAWNING, WorkerRunner
 from locust.util.timespan import parse_timespan
+from locust.web import WebUI
 from werkzeug.datastructures import ImmutableMultiDict
 
 from orchestration.compat import renamed
@@ -33,6 +37,7 @@ from orchestration.load.contract.plan import (
     Share,
     sizes_text,
 )
+from orchestration.load.contract.results import TimelineRow
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import (
@@ -59,25 +64,11 @@ from orchestration.load.integration.web_guard import (
     own_names,
     why_foreign,
 )
+from orchestration.load.measuring.recorder import Ended, OnRequests
 from orchestration.load.measuring.run import Run, load_records
+from orchestration.load.sending.client import Client
 from orchestration.load.sending.sockets import open_client
 from orchestration.text import series
-
-if TYPE_CHECKING:
-    from argparse import Namespace
-    from collections.abc import Callable, Mapping
-
-    from flask import Flask
-    from locust import User
-    from locust.argument_parser import LocustArgumentParser
-    from locust.env import Environment
-    from locust.event import Events
-    from locust.web import WebUI
-
-    from orchestration.load.contract.results import TimelineRow
-    from orchestration.load.measuring.recorder import Ended, OnRequests
-    from orchestration.load.sending.client import Client
-
 
 FORBIDDEN = 403
 # How long a node may take to report whether it is the leader.

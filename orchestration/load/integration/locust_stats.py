@@ -7,30 +7,19 @@ Locust's `request` event is fired only if a user's program listens to it.
 # mypy: disable-error-code="no-untyped-call, assignment"
 # Locust's event hooks are not typed. It declares milliseconds as int, but accepts fractions.
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
+from locust.env import Environment
 from locust.runners import Runner
-from locust.stats import StatsEntry, StatsError, bucket_response_time
+from locust.stats import RequestStats, StatsEntry, StatsError, bucket_response_time
 
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.drivers.base import DriverError
-from orchestration.load.integration.quorum_rows import REQUEST_START_NS
+from orchestration.load.integration.quorum_rows import REQUEST_START_NS, QuorumRows
 from orchestration.load.measuring.recorder import Ended, storable_name
-from orchestration.load.sending.client import NS_PER_MS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from locust.env import Environment
-    from locust.stats import RequestStats
-
-    from orchestration.load.integration.quorum_rows import QuorumRows
-    from orchestration.load.sending.client import Exchange
-
+from orchestration.load.sending.client import NS_PER_MS, Exchange
 
 NAME = "key-value store"
 

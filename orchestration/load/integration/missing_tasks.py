@@ -4,19 +4,13 @@ The classes do not show it in advance, because listeners can remove them and `on
 tasks.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from gevent.event import Event
+from locust import User
 from locust.user.task import DefaultTaskSet
 
 from orchestration.load.contract.locustfile import NO_TASK_EXIT_CODE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from locust import User
 
 
 def describe_missing_task(user: User) -> str:

@@ -5,18 +5,18 @@ Locust has no interface for that, so three of its methods are replaced. Its vers
 # mypy: disable-error-code="no-untyped-call,method-assign,misc"
 # ruff: noqa: SLF001
 
-from __future__ import annotations
-
 import itertools
 import math
 import random
 import time
 from bisect import bisect_right
 from collections import Counter, defaultdict, deque
+from collections.abc import Collection
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import gevent
+from gevent import Greenlet
 from gevent.event import Event
 from gevent.lock import Semaphore
 from locust import SequentialTaskSet, TaskSet, User
@@ -34,17 +34,11 @@ from orchestration.load.contract.behavior import (
     TaskRuns,
     without_ids,
 )
+from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.results import MAX_REQUEST_NAMES, OTHER_REQUESTS
 from orchestration.load.contract.tasks import LOGIN_SILENCE_S, LONGEST_LOGINS_S
 from orchestration.load.measuring.observer import of_calling_user
 from orchestration.load.measuring.recorder import MAX_COUNTED_NAMES, storable_name
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from gevent import Greenlet
-
-    from orchestration.load.contract.plan import LoadPlan, Share
 
 POLL_S: Final = 0.01
 # Steps of this size around a circle leave any number of points evenly spread.

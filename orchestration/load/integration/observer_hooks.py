@@ -2,28 +2,31 @@
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
 
-from __future__ import annotations
-
 import gc
 import os
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import gevent
 import msgspec
 from locust import User
 from locust.clients import HttpSession
 from locust.contrib.fasthttp import FastHttpSession
-from locust.event import EventHook
+from locust.env import Environment
+from locust.event import EventHook, Events
 from locust.exception import InterruptTaskSet, RescheduleTask
+from locust.web import WebUI
 
-from orchestration.load.contract.behavior import commonest_error
+from orchestration.load.contract.behavior import Behavior, commonest_error
 from orchestration.load.contract.first_failures import FirstFailureLog
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.locustfile import EXIT_CODE_FILE, URL_VARIABLE
+from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.request_log import ORIGIN_VARIABLE, TASK_EXCEPTIONS
+from orchestration.load.contract.results import TimelineRow
 from orchestration.load.integration import cluster_page
 from orchestration.load.integration.coordination import FAILED_EXIT_CODE, Coordinator
 from orchestration.load.integration.leader_contact import LeaderContact
@@ -41,20 +44,8 @@ from orchestration.load.measuring.observer import (
     request_name,
     track_requests,
 )
-from orchestration.load.measuring.recorder import storable_name
+from orchestration.load.measuring.recorder import Ended, storable_name
 from orchestration.load.measuring.task_observer import TaskObserver
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from locust.env import Environment
-    from locust.event import Events
-    from locust.web import WebUI
-
-    from orchestration.load.contract.behavior import Behavior
-    from orchestration.load.contract.plan import LoadPlan
-    from orchestration.load.contract.results import TimelineRow
-    from orchestration.load.measuring.recorder import Ended
 
 
 class ObserverHooks:

@@ -3,19 +3,15 @@
 Both fill a `LoadPlan`, so that an invalid value gets the same message in both.
 """
 
-from __future__ import annotations
-
 import argparse
-from dataclasses import fields
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import Field, fields
 from typing import TYPE_CHECKING, Any
 
 from orchestration.compat import renamed
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-    from dataclasses import Field
-
     from locust.argument_parser import LocustArgumentParser
 
 
@@ -129,7 +125,7 @@ def _parsed(setting: Field[Any], value: object) -> object:
     parse: Callable[[Any], object] = setting.metadata.get("parse") or type(setting.default)
     try:
         return parse(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         noun = setting.metadata.get("noun", "a number" if parse is float else "a whole number")
         msg = f"{setting.metadata['option']} must be {noun}, not {value!r}"
         raise ValueError(msg) from None

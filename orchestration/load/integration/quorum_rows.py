@@ -11,25 +11,19 @@ another program or by a failover, within about a second.
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.
 
-from __future__ import annotations
-
 import math
 import re
 import time
+from collections.abc import Callable
 from contextvars import ContextVar
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
+from locust.env import Environment
 from locust.runners import MasterRunner, Runner, WorkerRunner
-from locust.stats import StatsError
+from locust.stats import RequestStats, StatsError
 
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, now_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from locust.env import Environment
-    from locust.stats import RequestStats
 
 # When the request started for which this greenlet fires Locust's event, if it fires it late.
 REQUEST_START_NS: ContextVar[int] = ContextVar("request_start_ns")

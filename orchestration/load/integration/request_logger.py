@@ -1,12 +1,12 @@
 """Writes each request of ordinary Locust users to a file, for the timeline of a drill."""
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections import Counter
+from collections.abc import Callable, Collection
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 import gevent
@@ -31,10 +31,6 @@ from orchestration.load.contract.request_log import (
 from orchestration.load.integration.steady_demand import SteadyDemand
 from orchestration.load.measuring.observer import in_flight, request_name
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, now_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-    from pathlib import Path
 
 TICK_S = 0.25
 REDIRECTS = (301, 302, 303, 307, 308)

@@ -6,20 +6,16 @@ customer who opens further tabs. They share its session, since a new login might
 """
 # mypy: disable-error-code="no-untyped-call"
 
-from __future__ import annotations
-
 import copy
 import time
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import Any
 
 from gevent.pool import Group
 from locust import User
 
 from orchestration.load.measuring.observer import in_flight
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 MAX_COPIES = 100
 # A FastHttpUser has 10 connections, so further copies would wait in the client.

@@ -2,13 +2,13 @@
 # mypy: disable-error-code="no-untyped-call,misc"
 # ruff: noqa: SLF001
 
-from __future__ import annotations
-
 import math
 import time
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Collection
+from typing import Any, Final
 
 import gevent
+from gevent import Greenlet
 from gevent.lock import Semaphore
 from locust import FastHttpUser, HttpUser, TaskSet, User
 from locust.dispatch import UsersDispatcher
@@ -17,11 +17,6 @@ from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 from orchestration.load.contract.plan import NS_PER_S, LoadPlan, Share
 from orchestration.load.integration.new_users import Life, NewUsers, run_user
 from orchestration.load.measuring.task_schedule import TaskSchedule
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from gevent import Greenlet
 
 # Hundreds of logins at once would overload many applications, and some would fail.
 LOGINS_AT_ONCE: Final = 10

@@ -5,18 +5,13 @@ So any page open in a browser on this machine could start tests, and choose the 
 they send the cluster's token.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Mapping
+from typing import Any
 from urllib.parse import urlsplit
 
 from orchestration.load.contract.live import PAGE_PATH
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 # What the form sends beside the options that it shows.

@@ -4,24 +4,22 @@ The open loop follows wrk2: a request is due when the schedule says so, whether 
 ones have been answered, and its response time counts from then.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
+from orchestration.load.measuring.waiting import WaitingClients
 from orchestration.load.sending.client import (
     NS_PER_MS,
     NS_PER_S,
+    Client,
     Exchange,
+    Request,
     now_ns,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
     from orchestration.load.measuring.recorder import Recorder
-    from orchestration.load.measuring.waiting import WaitingClients
-    from orchestration.load.sending.client import Client, Request
 
 
 # This long after the schedule's end every request has been answered, or timed out.

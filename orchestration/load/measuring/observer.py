@@ -4,33 +4,28 @@ The users send the load themselves, each in a closed loop with its own wait time
 only decides which requests count: those that started in the measured window.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 import re
 import time
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import cache, lru_cache, wraps
 from statistics import median_low
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import gevent
+from gevent import Greenlet
 from locust.exception import CatchResponseError
 
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.passwords import mask_urls
-from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
+from orchestration.load.contract.plan import CLIENT_TIMEOUT_S, LoadPlan, Share
+from orchestration.load.contract.results import TrialResult
 from orchestration.load.measuring.recorder import MAX_COUNTED_NAMES, Recorder
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from gevent import Greenlet
-
-    from orchestration.load.contract.plan import LoadPlan, Share
-    from orchestration.load.contract.results import TrialResult
     from orchestration.load.measuring.run import OnSecond
 
 T = TypeVar("T")

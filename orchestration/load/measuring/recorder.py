@@ -4,13 +4,14 @@ Recording a request takes a few microseconds and no memory: latencies are counts
 HdrHistogram.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
 
 from orchestration.load.contract.histogram import LatencyCounts
+from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import (
     OTHER_REQUESTS,
     QUANTITIES,
@@ -23,16 +24,9 @@ from orchestration.load.contract.results import (
     write_process,
 )
 from orchestration.load.contract.silences import Silences
-from orchestration.load.sending.client import NS_PER_MS, NS_PER_S
+from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-    from pathlib import Path
-
-    from orchestration.load.contract.plan import LoadPlan
-    from orchestration.load.sending.client import Exchange
-
-    OnRequests = Callable[[Iterable[Exchange]], None]
+type OnRequests = Callable[[Iterable[Exchange]], None]
 
 # Operations that change the store.
 WRITING = ("write", "read_modify_write", "delete")

@@ -1,20 +1,21 @@
 """The run of one load process: it loads the records, starts a loop, and collects the result."""
 
-from __future__ import annotations
-
 import gc
 import itertools
 import logging
 import math
 import re
 import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import gevent
+from gevent import Greenlet
 from gevent.event import Event
 
 from orchestration.compat import renamed
+from orchestration.load.contract.plan import LoadPlan, Share
+from orchestration.load.contract.results import TimelineRow, TrialResult
 from orchestration.load.contract.workload import (
     InsertedKeys,
     arrival_offsets_ns,
@@ -25,28 +26,20 @@ from orchestration.load.contract.workload import (
 )
 from orchestration.load.drivers.base import Read, Write
 from orchestration.load.measuring.loops import ClosedLoop, OpenLoop
-from orchestration.load.measuring.recorder import Recorder
+from orchestration.load.measuring.recorder import Ended, OnRequests, Recorder
 from orchestration.load.measuring.waiting import WaitingClients
 from orchestration.load.sending.client import (
     NS_PER_MS,
     NS_PER_S,
+    Client,
     Exchange,
     Leader,
+    Request,
     now_ns,
 )
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from gevent import Greenlet
-
-    from orchestration.load.contract.plan import LoadPlan, Share
-    from orchestration.load.contract.results import TimelineRow, TrialResult
-    from orchestration.load.measuring.recorder import Ended, OnRequests
-    from orchestration.load.sending.client import Client, Request
-
-    OnSecond = Callable[[TimelineRow, Mapping[str, Ended]], None]
-    """Called each second with a row on all its requests, and with those of each operation."""
+type OnSecond = Callable[[TimelineRow, Mapping[str, Ended]], None]
+"""Called each second with a row on all its requests, and with those of each operation."""
 
 
 # From the first user's start to the first arrival: time to prepare.

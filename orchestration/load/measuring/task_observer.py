@@ -1,14 +1,14 @@
 """Records the requests of an ordinary locustfile whose tasks come from a `TaskSchedule`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from orchestration.load.contract.behavior import is_overload_error
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
+from orchestration.load.contract.results import TrialResult
 from orchestration.load.contract.tasks import LONGEST_DRAIN_S
 from orchestration.load.measuring.observer import Observer, is_sleeping, of_calling_user
+from orchestration.load.measuring.task_schedule import PooledUser, TaskSchedule
 from orchestration.load.sending.client import (
     NS_PER_MS,
     NS_PER_S,
@@ -16,10 +16,6 @@ from orchestration.load.sending.client import (
     Request,
     now_ns,
 )
-
-if TYPE_CHECKING:
-    from orchestration.load.contract.results import TrialResult
-    from orchestration.load.measuring.task_schedule import PooledUser, TaskSchedule
 
 # A pool's timeout often shows as status 500, like a bug. But a bug fails at once.
 SLOW_FAILURE_NS: Final = NS_PER_S

@@ -13,28 +13,20 @@ Each user keeps its connection open, and some servers accept only 100. So a limi
 take turns, and the others are a reserve for the times when all of those are busy.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import Counter, deque
+from collections.abc import Callable, Hashable, Iterator
 from statistics import fmean
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from gevent import get_hub, getcurrent
+from gevent import Greenlet, get_hub, getcurrent
 from gevent.hub import Waiter
 
-from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
+from orchestration.load.contract.plan import CLIENT_TIMEOUT_S, LoadPlan, Share
 from orchestration.load.contract.tasks import Tasks
 from orchestration.load.contract.workload import arrival_offsets_ns
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, now_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Iterator
-
-    from gevent import Greenlet
-
-    from orchestration.load.contract.plan import LoadPlan, Share
 
 # The event loop's timers round up to a millisecond, so a task may start this much early instead.
 EARLY_NS: Final = NS_PER_MS

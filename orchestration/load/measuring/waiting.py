@@ -5,19 +5,12 @@ store stalls for a second at 100 requests/s, two of them measure two slow reques
 measures 100. Reports show both latencies, so that readers do not confuse them.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from bisect import bisect_left
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
-from orchestration.load.sending.client import NS_PER_S
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from orchestration.load.sending.client import Exchange
+from orchestration.load.sending.client import NS_PER_S, Exchange
 
 # How many service times determine the number of clients.
 LEARNED_FROM = 30

@@ -4,8 +4,6 @@ A request ends at that time, not when this process reads the answer: so latencie
 load generator's own work or its wait for a core.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

@@ -1,7 +1,5 @@
 """Sends requests when they are due and times them, while other greenlets run."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform
@@ -9,10 +7,10 @@ import struct
 import sys
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
+from typing import Any, ClassVar, Final, NamedTuple
 
 import gevent.monkey
 from gevent import get_hub
@@ -21,10 +19,6 @@ from greenlet import getcurrent, greenlet  # type: ignore[import-untyped]
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.sleeping import SLEEP_SHARE
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
 
 Series = Generator[Any, Any, None]
 """Yields operations and receives the outcome of each; a failure is raised at its `yield`."""

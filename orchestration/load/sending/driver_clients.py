@@ -1,27 +1,27 @@
 """Sends requests through a client library: in greenlets if it blocks, or by polling it."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, deque
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import gevent
+from gevent import Greenlet
 from gevent.queue import SimpleQueue
 
 from orchestration.load.drivers.base import Driver, Read, Write
 from orchestration.load.drivers.pool import PENDING, PollableDriver
 from orchestration.load.sending.arrival_times import ArrivalTimes
-from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, TURN_NS, Client, now_ns, select
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from gevent import Greenlet
-
-    from orchestration.load.sending.client import Exchange
-
+from orchestration.load.sending.client import (
+    NS_PER_MS,
+    NS_PER_S,
+    TURN_NS,
+    Client,
+    Exchange,
+    now_ns,
+    select,
+)
 
 # How often the drivers' greenlets have their turn while one of them has work: the resolution of
 # their timers. Idle turns would add to the generator's wait for a core, which counts as lag.

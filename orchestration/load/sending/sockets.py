@@ -5,18 +5,17 @@ it ends exactly once. An operation is never sent twice. A network failure is def
 connection was never established.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 import gevent
 import gevent.monkey
 
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
-from orchestration.load.drivers.base import DriverError, Read, WireProtocol, client_of
+from orchestration.load.drivers.base import Connection, DriverError, Read, WireProtocol, client_of
 from orchestration.load.drivers.pool import PollableDriver
 from orchestration.load.drivers.tls import TlsConnection
 from orchestration.load.sending.arrival_times import (
@@ -30,17 +29,11 @@ from orchestration.load.sending.client import (
     NS_PER_MS,
     NS_PER_S,
     Client,
+    Exchange,
     now_ns,
 )
 from orchestration.load.sending.driver_clients import GreenletClient, PollingClient
 from orchestration.load.sending.watches import MAX_CONNECTIONS, make_watch
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from orchestration.load.drivers.base import Connection
-    from orchestration.load.sending.client import Exchange
-
 
 _Socket: Any = gevent.monkey.get_original("socket", "socket")
 _find_addresses: Any = gevent.monkey.get_original("socket", "getaddrinfo")

@@ -1,11 +1,11 @@
 """Runs the tasks of a `SqlUser` in greenlets, and times their transactions."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any, Self, cast
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Self, cast
 
 import gevent
+from gevent import Greenlet
 from gevent.event import Event
 from gevent.lock import Semaphore
 from gevent.pool import Group
@@ -13,15 +13,14 @@ from gevent.queue import SimpleQueue
 
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S, STORE_TIMEOUT_S
 from orchestration.load.drivers.base import DriverError
-from orchestration.load.drivers.sql import CONNECTION_LOST, session_opener
+from orchestration.load.drivers.sql import (
+    CONNECTION_LOST,
+    Parameters,
+    Rows,
+    Session,
+    session_opener,
+)
 from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Client, Exchange, Request, now_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from gevent import Greenlet
-
-    from orchestration.load.drivers.sql import Parameters, Rows, Session
 
 TIMEOUT = "timeout"
 COMMIT_UNKNOWN = "commit_unknown"

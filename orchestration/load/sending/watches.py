@@ -1,16 +1,12 @@
 """Tells which sockets can be read or written: with epoll, kqueue or select."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import Any
 
 import gevent.monkey
 
 from orchestration.load.sending.client import select
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 def _original(name: str) -> Any:

@@ -9,12 +9,10 @@ Others run a complete node with clients, or three nodes with a promotion. Requir
 FUSE (Debian's package fuse3).
 """
 
-from __future__ import annotations
-
 import os
+from collections.abc import Iterator
 from itertools import cycle
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.power import journal
@@ -22,9 +20,6 @@ from tests.campaigns.power.cuts import Cutter, again
 from tests.campaigns.power.disk import PAGE_BYTES
 from tests.campaigns.power.lives import Recording, cluster_life, storage_life
 from tests.kv_app.support.disks import memory_folder
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 CUTS, SHORT_CUTS = 5000, 100
 # Of ten lives, eight exercise storage, one a complete node, and one three nodes. The number of cuts

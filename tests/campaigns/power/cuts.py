@@ -1,7 +1,5 @@
 """Simulates power cuts during a recording, and starts nodes on the resulting disks."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import re
@@ -9,20 +7,16 @@ import shutil
 import signal
 import tempfile
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from tests.campaigns.campaign import Violation
+from tests.campaigns.campaign import Stage, Violation
 from tests.campaigns.power.disk import Cut, Disk
 from tests.campaigns.power.history import History, Result
 from tests.campaigns.power.lives import Recording
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tests.campaigns.campaign import Stage
 
 SHOWN = 3  # failures of each kind that are minimized and saved
 SHRINK_TRIES = 60

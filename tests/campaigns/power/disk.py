@@ -10,15 +10,11 @@ The rules are those of ext4 (``data=ordered``) and XFS:
   sync of any folder, and the creation of each synced file.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-    from random import Random
+from pathlib import Path
+from random import Random
+from typing import Any
 
 PAGE_BYTES = 4096
 STARTS = b"a process starts"

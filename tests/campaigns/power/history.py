@@ -1,22 +1,17 @@
 """Opens a folder as a restarted node does, and checks the recovered data."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from kv_app.core.membership import Role
 from kv_app.errors import StorageError
 from kv_app.replica.replica import Replica
 from kv_app.settings import Settings
+from tests.campaigns.campaign import Stage
 from tests.campaigns.power import journal
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.campaigns.campaign import Stage
 
 NODE_ID = "n"
 IDEMPOTENCY_KEYS = 300

@@ -1,27 +1,20 @@
 """Lives: recordings of nodes' disk operations, which can be cut at any moment."""
 
-from __future__ import annotations
-
 import pickle
 import subprocess
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from random import Random
+from typing import Any
 
 from orchestration.system.network import free_ports
-from tests.campaigns.campaign import Violation
+from tests.campaigns.campaign import Stage, Violation
 from tests.campaigns.nodes import wait_until
-from tests.campaigns.power.disk import STARTS, Disk
+from tests.campaigns.power.disk import STARTS, Disk, Operation
 from tests.campaigns.power.history import History
 from tests.campaigns.power.whole import ClientWrites, live
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-    from random import Random
-
-    from tests.campaigns.campaign import Stage
-    from tests.campaigns.power.disk import Operation
 
 MOUNT_LIMIT_S = 20.0
 # The fraction of cuts that occur while a process is opening its disk.

@@ -1,7 +1,5 @@
 """The campaign accepts what nodes may hold after a power cut, and nothing else."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

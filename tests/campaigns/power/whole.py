@@ -1,7 +1,5 @@
 """Complete nodes with their disks in a recorded folder, and HTTP clients that write to them."""
 
-from __future__ import annotations
-
 import ctypes
 import http.client
 import json
@@ -14,18 +12,14 @@ import threading
 import time
 from contextlib import closing
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
-from tests.campaigns.campaign import Violation, removed
+from tests.campaigns.campaign import Stage, Violation, removed
 from tests.campaigns.failovers import promote
 from tests.campaigns.nodes import Cluster
 from tests.campaigns.power.history import Result
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.campaigns.campaign import Stage
 
 CLIENTS = 8
 KEYS = 25  # of each client
@@ -160,7 +154,7 @@ class Clients:
             try:
                 connection.request("PUT" if body else "DELETE", f"/kv/{key}", body, head)
                 return connection.getresponse().status == http.client.OK
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
 

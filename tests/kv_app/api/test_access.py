@@ -1,7 +1,5 @@
 """Access to a node: programs and its own pages are allowed, and all other pages are refused."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

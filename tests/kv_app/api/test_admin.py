@@ -1,11 +1,9 @@
 """What a leader shows of its followers, and what is done to their links."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
 import httpx
@@ -16,12 +14,10 @@ from kv_app.api.admin import _ask, _checked_dump, _replica_status_json
 from kv_app.api.answers import encode_json
 from kv_app.api.schemas import DigestAnswer
 from kv_app.core.membership import Role
+from kv_app.roles.leader import Leader
 from tests.kv_app.support.fake_peers import PeersOver
 from tests.kv_app.support.fakes import run, until
 from tests.kv_app.support.nodes import error_of, serve, serving, serving_follower, wait_ready
-
-if TYPE_CHECKING:
-    from kv_app.roles.leader import Leader
 
 URL = "http://f1:1"
 

@@ -1,7 +1,5 @@
 """Bodies of ``/admin``: a number is a number, and nothing that could be taken for one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """``POST /kv`` of one node in this process: many operations, one position, one outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

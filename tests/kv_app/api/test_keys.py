@@ -1,7 +1,5 @@
 """The HTTP API of one node in this process: every call, every limit, every error's shape."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

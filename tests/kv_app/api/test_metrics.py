@@ -1,11 +1,8 @@
 """A node's counters, and how ``/metrics`` exposes them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -17,11 +14,9 @@ from kv_app.api.keys import WRITE_OUTCOMES
 from kv_app.core.messages import Entries, Entry, Operation
 from kv_app.errors import StorageError
 from kv_app.histogram import SIZE_BOUNDS, TIME_BOUNDS_NS, Histogram
+from kv_app.roles.leader import Leader
 from tests.kv_app.support.fakes import Clock, until
 from tests.kv_app.support.nodes import led, serving, serving_follower, wait_ready
-
-if TYPE_CHECKING:
-    from kv_app.roles.leader import Leader
 
 Labels = tuple[str, ...]
 

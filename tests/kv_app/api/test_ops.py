@@ -2,7 +2,7 @@
 
 import json
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import pytest
 
@@ -11,10 +11,8 @@ from kv_app.api.schemas import DigestAnswer
 from kv_app.core.membership import Role
 from kv_app.core.messages import Version
 from kv_app.replica.state import State, bucket_of
+from kv_app.roles.node import Node
 from tests.kv_app.support.nodes import error_of, serving
-
-if TYPE_CHECKING:
-    from kv_app.roles.node import Node
 
 BUCKET = bucket_of("0")
 # More than one part of the stream, all in one bucket; the name is a key too.

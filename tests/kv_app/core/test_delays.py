@@ -1,7 +1,5 @@
 """Link delays: in range, reproducible, uniform, independent; and a schedule that is never early."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

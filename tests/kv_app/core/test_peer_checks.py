@@ -1,7 +1,5 @@
 """What other nodes answer to who wants to lead: nothing of it is believed that cannot be."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The quorum tracker against a model that recounts everything after every step."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

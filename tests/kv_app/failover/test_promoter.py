@@ -1,11 +1,9 @@
 """How a node comes to lead: how long it waits for others to hold its base."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -14,12 +12,10 @@ from kv_app.errors import NotAttemptedError, OutbidError, StorageError
 from kv_app.failover import promoter as module
 from kv_app.failover.outcome import NewEpoch, PromotionRequest, PromotionResult
 from kv_app.failover.promoter import Promoter
+from kv_app.roles.leader import Leader
 from kv_app.roles.node import Node
 from kv_app.settings import Settings
 from tests.kv_app.support.fakes import run
-
-if TYPE_CHECKING:
-    from kv_app.roles.leader import Leader
 
 
 class FakeCandidate:

@@ -1,7 +1,5 @@
 """How a leader that lost its data learns that it was the leader, and who acts on that."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """How a node that led tries to lead again: until it does, and never in step with another one."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Reads after a position: who waits for what, and is woken when it arrives."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

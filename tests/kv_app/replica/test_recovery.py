@@ -1,7 +1,5 @@
 """Nodes that end and start again: what they hold, who counts, and what a leader may do then."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A state as a stream of messages: whole, damaged, out of order, broken off, and beside writes."""
 
-from __future__ import annotations
-
 from itertools import count
 from unittest.mock import Mock, call
 

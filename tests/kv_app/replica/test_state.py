@@ -1,7 +1,5 @@
 """What a replica holds: the same entries give the same state, in whatever order they come."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 import pytest

@@ -1,7 +1,5 @@
 """A voter's way to the base of a new epoch: in one step, whenever its machine loses power."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The frames of a channel, against the `websockets` library at the other end."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

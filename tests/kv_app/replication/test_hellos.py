@@ -1,20 +1,14 @@
 """Whose hello a whole node follows, and what the hello may look like."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import msgspec
 import pytest
 
 from kv_app.core.membership import Role
+from kv_app.core.messages import Hello
 from kv_app.errors import ChannelError
 from kv_app.roles.node import Node
 from kv_app.settings import Settings
 from tests.kv_app.support.fake_leader import LEADER_URL, hello
-
-if TYPE_CHECKING:
-    from kv_app.core.messages import Hello
 
 
 async def forming_node():

@@ -1,17 +1,14 @@
 """What a link sends: entries with their delays, and no more than its follower reads."""
 
 import asyncio
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kv_app.core.delays import DelayModel, LinkDelay
 from kv_app.core.messages import CLOSE_TOO_SLOW, Delayed, Lost
 from tests.kv_app.support.fakes import Clock, FakeNetwork, until
 from tests.kv_app.support.writes import put, put_all
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    MakeNetwork = Callable[[int], FakeNetwork]
+type MakeNetwork = Callable[[int], FakeNetwork]
 
 
 # --- delays -----------------------------------------------------------------------------------

@@ -1,7 +1,5 @@
 """Followers that break the protocol, or do not follow: nothing that they say counts."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """What one follower holds and lacks, by its own words."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What is between two nodes: batches within their limits, and each entry when it is due."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import statistics

@@ -230,7 +230,7 @@ def is_message(payload):
     """Tells whether a leader could have sent this."""
     try:
         msgspec.msgpack.decode(payload, type=LeaderMessage)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """The timers of links: once, at or after their time, and silent when closed."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

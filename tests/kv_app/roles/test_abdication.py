@@ -1,7 +1,5 @@
 """How a leadership ends: whoever waits for something of it is answered at once."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

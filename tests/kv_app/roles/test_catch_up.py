@@ -1,7 +1,5 @@
 """How a follower comes to the end of the log: part by part, by the state, by what has changed."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from types import SimpleNamespace

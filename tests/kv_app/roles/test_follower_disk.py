@@ -1,9 +1,7 @@
 """A follower with a disk: what it acknowledges is durable, and what a failure does."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -19,6 +17,7 @@ from kv_app.core.messages import (
     SeqRange,
     Version,
 )
+from kv_app.errors import StorageError
 from kv_app.replica.recovery import recover
 from kv_app.replica.state import State
 from kv_app.replication import session as session_module
@@ -34,9 +33,6 @@ from tests.kv_app.support.fake_leader import (
     snapshot_frames,
 )
 from tests.kv_app.support.fakes import positions_of, run, until
-
-if TYPE_CHECKING:
-    from kv_app.errors import StorageError
 
 
 @pytest.fixture

@@ -1,21 +1,16 @@
 """A leader with a disk: nothing commits before it is durable there, or after a failure."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from kv_app.core.membership import Role
 from kv_app.core.messages import Operation, Version
-from kv_app.errors import OutcomeUnknownError
+from kv_app.errors import OutcomeUnknownError, StorageError
 from kv_app.replica.recovery import open_storage
 from tests.kv_app.support.disks import Syncs, opened
 from tests.kv_app.support.fakes import Clock, FakeNetwork, run, until
-
-if TYPE_CHECKING:
-    from kv_app.errors import StorageError
 
 
 @pytest.fixture

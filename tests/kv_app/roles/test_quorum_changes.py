@@ -1,7 +1,5 @@
 """A write quorum that changes while writes go on: when k and the floor come into force."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Clusters with disks under random writes and faults: what was acknowledged is nowhere lost."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading
@@ -81,7 +79,7 @@ class Chaos:
             await self.cluster.leader.writes.wait_committed(record)
         except OutcomeUnknownError:
             self.history.note(record.entry.seq, changes)  # the leader keeps it, and never fails
-        except (NotAttemptedError, TooManyInFlightError):
+        except NotAttemptedError, TooManyInFlightError:
             pass
         else:
             self.history.acknowledged[name] = record.entry.seq

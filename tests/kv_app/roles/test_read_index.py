@@ -1,7 +1,5 @@
 """Rounds of questions: who leads knows it only by answers to questions put after it was asked."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,27 +1,22 @@
 """Which followers a leader admits as voters, and which can confirm its leadership."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, cast
+from collections.abc import Sequence
+from typing import cast
 
 import pytest
 
 from kv_app.core.bootstrap import Condition, Readiness
+from kv_app.core.quorum import QuorumTracker
 from kv_app.core.reconfiguration import Quorums
 from kv_app.errors import NotConfirmedError
+from kv_app.replication.link import Link
 from kv_app.replication.progress import Progress
 from kv_app.roles.leader_view import LeaderView
 from kv_app.roles.voters import Voters
 from kv_app.settings import Settings
 from tests.kv_app.support.fake_leader import base
 from tests.kv_app.support.roles import make_replica
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kv_app.core.quorum import QuorumTracker
-    from kv_app.replication.link import Link
 
 
 class FakeLink:

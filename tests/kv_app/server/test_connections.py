@@ -1,7 +1,5 @@
 """Connections: how long one may keep the node waiting, how many there may be, how they end."""
 
-from __future__ import annotations
-
 import pytest
 from uvicorn.protocols.http.flow_control import HIGH_WATER_LIMIT
 

@@ -1,11 +1,10 @@
 """Requests that a connection answers itself: the same bytes as those of the application."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
+import uvicorn
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from uvicorn.server import ServerState
@@ -19,9 +18,6 @@ from kv_app.settings import Settings
 from tests.kv_app.support.fake_transport import FakeTransport, read_answers
 from tests.kv_app.support.fakes import FakeNetwork, run, until
 from tests.kv_app.support.nodes import started
-
-if TYPE_CHECKING:
-    import uvicorn
 
 DATE = (b"date", b"Tue, 22 Dec 2026 02:33:15 GMT")
 KEPT = (b"keep-alive", b"timeout=95")

@@ -1,7 +1,5 @@
 """Requests recognized from an earlier request's head parse exactly as the parser would."""
 
-from __future__ import annotations
-
 import httptools
 from hypothesis import example, given
 from hypothesis import strategies as st

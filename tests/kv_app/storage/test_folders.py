@@ -1,12 +1,10 @@
 """Folders of a node's data: private, and durable with their names."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
 import sys
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
@@ -16,9 +14,6 @@ from kv_app.storage.quarantine import quarantine
 from tests.features import needs_disk
 from tests.kv_app.support.disks import opened
 from tests.kv_app.support.fake_leader import put
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 on_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such modes")
 

@@ -1,7 +1,5 @@
 """The way of entries to the disk: what shares a sync, where it runs, and a disk that fails."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

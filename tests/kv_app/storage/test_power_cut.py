@@ -1,7 +1,5 @@
 """What a power cut may take: nothing that was synced, and no more than the batch written last."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kv_app.core.membership import Role

@@ -1,10 +1,8 @@
 """What a node held and its cluster went on without is kept, whole and in order."""
 
-from __future__ import annotations
-
 import json
 import logging
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
@@ -14,9 +12,6 @@ from kv_app.storage import folders
 from kv_app.storage import quarantine as module
 from kv_app.storage.quarantine import quarantine
 from tests.kv_app.support.fake_leader import batch, put
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 DELETION = Entry(1, 9, int(Operation.DELETE), "gone/\u00e9", None, "once")
 

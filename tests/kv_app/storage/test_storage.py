@@ -1,7 +1,5 @@
 """What a node's disk keeps, and what it refuses to open."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

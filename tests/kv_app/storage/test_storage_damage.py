@@ -4,8 +4,6 @@ The folders are opened in a process of its own, since an engine that reads damag
 process with it.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A node's disk, after any use and any crash of the process, against a slow obvious model."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """What ends the engine's files: whole records, unfinished writes, damage, against a slow model."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

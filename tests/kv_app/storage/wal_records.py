@@ -1,7 +1,5 @@
 """Builds records of a write-ahead log."""
 
-from __future__ import annotations
-
 import struct
 
 from kv_app.storage import wal_check

@@ -1,7 +1,5 @@
 """The remote end of a channel, implemented with the `websockets` library and no socket."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

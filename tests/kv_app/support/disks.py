@@ -1,30 +1,23 @@
 """Data folders for nodes, and their state after a crash."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
 import tempfile
 import threading
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
+import pytest
 
 from kv_app.core.membership import Role
+from kv_app.core.messages import Entry
 from kv_app.errors import StorageError
 from kv_app.replica.recovery import open_storage
 from kv_app.storage import group_commit
+from kv_app.storage.database import Storage
 from tests.features import require_disk
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    import pytest
-
-    from kv_app.core.messages import Entry
-    from kv_app.storage.database import Storage
 
 MEMORY = Path("/dev/shm")  # noqa: S108  a name of its own is made in it
 NODE_ID = "n"

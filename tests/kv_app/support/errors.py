@@ -1,7 +1,5 @@
 """All errors that a client can see, for tests that go through them."""
 
-from __future__ import annotations
-
 from kv_app.errors import InternalError, StoreError
 
 

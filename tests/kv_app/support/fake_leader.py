@@ -1,9 +1,8 @@
 """A leader's end of a channel without a socket, for tests of the follower's side."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
 import msgspec
 import pytest
@@ -24,20 +23,16 @@ from kv_app.core.messages import (
     Version,
     Welcome,
 )
+from kv_app.errors import StorageError
 from kv_app.replica import snapshot
 from kv_app.replica.state import State
 from kv_app.replication.session import Session
 from kv_app.roles.follower import Follower
 from kv_app.settings import Settings
+from kv_app.storage.database import Storage
 from tests.kv_app.support.fakes import TEST_LIMIT_S, WAIT_LIMIT_S, encode
 from tests.kv_app.support.follower_end import FollowerEnd
 from tests.kv_app.support.roles import make_replica
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from kv_app.errors import StorageError
-    from kv_app.storage.database import Storage
 
 LEADER_URL = "http://leader:8000"
 

@@ -1,23 +1,18 @@
 """Cluster members that call each other without a network, for promotion tests."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Any, cast
 
 import httpx
 
+from kv_app.core.calls import Answer, FetchSnapshot, Question
 from kv_app.core.membership import BaseRecord, Config, Member, Promise
+from kv_app.core.messages import Entry
 from kv_app.failover.responder import Responder
 from kv_app.replication.peers import HttpPeers, PeerError
+from kv_app.roles.leader import Leader
 from kv_app.settings import Settings
 from tests.kv_app.support.roles import make_replica
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-
-    from kv_app.core.calls import Answer, FetchSnapshot, Question
-    from kv_app.core.messages import Entry
-    from kv_app.roles.leader import Leader
 
 CLUSTER_ID = "c1"
 

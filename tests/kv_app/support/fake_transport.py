@@ -1,32 +1,26 @@
 """A connection to the node's HTTP protocol without a socket, for tests of its limits."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httptools
 import uvicorn
+from starlette.types import Receive, Scope, Send
 from uvicorn.server import ServerState
 
 from kv_app.api.replication import HAND_OVER
 from kv_app.core.messages import CLOSE_PROTOCOL
+from kv_app.replication.session import OpenChannel
 from kv_app.server.channel_protocol import ChannelProtocol
 from kv_app.server.connections import ConnectionGuard
 from kv_app.server.http_protocol import NodeProtocol
 from tests.kv_app.support.fakes import run, until
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from starlette.types import Receive, Scope, Send
-
-    from kv_app.replication.session import OpenChannel
-
-    CheckPromise = Callable[["Server"], Awaitable[None]]
+type CheckPromise = Callable[["Server"], Awaitable[None]]
 
 GET = b"GET /a HTTP/1.1\r\nHost: x\r\n\r\n"
 LATER = b"GET /later HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -1,14 +1,14 @@
 """Followers and channels without sockets, for tests of the leader's side."""
 
-from __future__ import annotations
-
 import asyncio
 import time
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
+from kv_app.core.log import HeldPositions
 from kv_app.core.messages import (
     Ack,
     Base,
@@ -27,17 +27,12 @@ from kv_app.core.messages import (
     SnapshotEnd,
     Welcome,
 )
+from kv_app.errors import StorageError
+from kv_app.replication.channel import Listener
+from kv_app.roles.leader import Leader
 from kv_app.settings import Settings
+from kv_app.storage.database import Storage
 from tests.kv_app.support.roles import forming_leader
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from kv_app.core.log import HeldPositions
-    from kv_app.errors import StorageError
-    from kv_app.replication.channel import Listener
-    from kv_app.roles.leader import Leader
-    from kv_app.storage.database import Storage
 
 WAIT_LIMIT_S = 5.0
 TEST_LIMIT_S = 120.0

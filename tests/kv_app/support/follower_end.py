@@ -1,15 +1,10 @@
 """The follower's end of a channel without a socket: a session and a sink for its output."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kv_app.replication.session import Session
+from kv_app.replication.session import Session
 
 
 class FollowerEnd:

@@ -1,16 +1,17 @@
 """Complete in-process nodes, called without a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
 
 import httpx
 import msgspec
+from fastapi import FastAPI
 
 from kv_app.core.membership import Role
 from kv_app.core.messages import PROTOCOL_VERSION, Base, BaseHeld, FollowerMessage, Hello, Welcome
+from kv_app.errors import StoreError
 from kv_app.server.app import create_app
 from kv_app.settings import Settings
 from tests.features import require_disk
@@ -18,14 +19,7 @@ from tests.kv_app.support.errors import all_store_errors
 from tests.kv_app.support.fake_leader import base
 from tests.kv_app.support.fakes import WAIT_LIMIT_S, encode, run
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from fastapi import FastAPI
-
-    from kv_app.errors import StoreError
-
-    CheckPromise = Callable[[httpx.AsyncClient], Awaitable[None]]
+type CheckPromise = Callable[[httpx.AsyncClient], Awaitable[None]]
 
 BY_CODE = {error.code: error for error in all_store_errors()}
 

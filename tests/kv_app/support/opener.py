@@ -4,8 +4,6 @@ Run as a program. For each folder it prints a line of JSON with either the refus
 a node would recover.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import sys

@@ -1,22 +1,16 @@
 """Replicas and leaders built as a node builds them, for tests of one side in isolation."""
 
-from __future__ import annotations
-
 import secrets
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kv_app.core.membership import HardState, Promise
+from kv_app.errors import StorageError
 from kv_app.replica.replica import Replica
 from kv_app.roles.leader import Leader
 from kv_app.roles.opening import FIRST_EPOCH
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kv_app.errors import StorageError
-    from kv_app.settings import Settings
-    from kv_app.storage.database import Storage
+from kv_app.settings import Settings
+from kv_app.storage.database import Storage
 
 
 def make_replica(

@@ -1,32 +1,26 @@
 """A real leader and real followers in one process, with channels between them and no sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
 
+from kv_app.core.log import LogRecord
 from kv_app.core.membership import Role
 from kv_app.core.messages import Operation
 from kv_app.errors import StorageError
 from kv_app.replica.recovery import open_storage
+from kv_app.replication.channel import Listener
+from kv_app.roles.leader import Leader
 from kv_app.settings import Settings
+from kv_app.storage.database import Storage
 from tests.kv_app.support.disks import crash
 from tests.kv_app.support.fake_leader import make_follower, session_of
 from tests.kv_app.support.fakes import until
 from tests.kv_app.support.follower_end import FollowerEnd
 from tests.kv_app.support.roles import forming_leader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from kv_app.core.log import LogRecord
-    from kv_app.replication.channel import Listener
-    from kv_app.roles.leader import Leader
-    from kv_app.storage.database import Storage
-
 
 WRITES_AT_ONCE = 10
 

@@ -1,18 +1,14 @@
 """Writes of a leader that is called without a server."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
+from kv_app.core.log import LogRecord
 from kv_app.core.messages import Operation
 from kv_app.errors import NotAttemptedError, OutcomeUnknownError
-
-if TYPE_CHECKING:
-    from kv_app.core.log import LogRecord
-    from kv_app.roles.leader import Leader
+from kv_app.roles.leader import Leader
 
 
 def put(

@@ -5,15 +5,10 @@ time. The processing time drifts from block to block (an autoregressive load on 
 some trials, a few writes are also delayed by a pause.
 """
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import numpy as np
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 FOLLOWERS = 5
 STATISTICS = ("mean", "p50", "p95", "p99")

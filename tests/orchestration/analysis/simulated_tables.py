@@ -5,8 +5,6 @@ per-trial effect, which may drift. Metrics are drawn independently, although rea
 are correlated, so the simulation overestimates the false alarm rate.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Changes between two runs and their classification, checked against scipy and by simulation."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

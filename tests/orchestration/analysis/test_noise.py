@@ -1,7 +1,5 @@
 """Noise floors: how often identical runs exceed them, and which floor applies."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,9 +1,7 @@
 """The search for the highest rate, on simulated stores with a known capacity."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import given
@@ -15,9 +13,6 @@ from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.findings.slo import check_slo
 from orchestration.runs.records import OperationRow, TrialLatency, TrialRow
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 SEARCH = Search(
     precision=0.05,

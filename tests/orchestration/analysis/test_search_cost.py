@@ -1,7 +1,5 @@
 """How long the search for the highest rate takes, and replays of older versions' searches."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

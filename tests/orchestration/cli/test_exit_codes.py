@@ -1,7 +1,5 @@
 """Every failure of a command yields a message on stderr and the correct exit code."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

@@ -1,7 +1,5 @@
 """How ``failover`` and ``watch`` behave if only some nodes are reachable from this machine."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

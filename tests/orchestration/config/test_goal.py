@@ -1,7 +1,5 @@
 """The goal of a saturation run: which SLOs are accepted, and which are refused."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Which workers a sweep has, and where it awaits them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Clients of the local servers of any engine."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """The comparison that every engine has: by contents, once the followers have come up."""
 
-from __future__ import annotations
-
 import os
 from itertools import count
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Leader faults on real servers: a node is promoted, writes survive, the old leader rejoins."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

@@ -1,8 +1,6 @@
 """Every engine whose servers start here: what it keeps, what k means on it, and what it leaves."""
 # ruff: noqa: FBT003 - commands are lists of JSON values
 
-from __future__ import annotations
-
 import json
 import socket
 import threading
@@ -11,14 +9,16 @@ from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 import httpx
 import pytest
 
 from orchestration.engines.base import faults, local
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import NodeState
 from orchestration.engines.kv import KV
@@ -34,10 +34,6 @@ from tests.orchestration.engines.server_clients import (
     client_of,
     unconfirmed_writes,
 )
-
-if TYPE_CHECKING:
-    from orchestration.engines.interface.engine import Engine
-    from orchestration.engines.interface.protocol import Cluster
 
 FOLLOWERS = 2
 SERVERS = [name for name in ENGINES if name != KV.name]

@@ -3,18 +3,14 @@
 This shares no logic with the checkers, and reads only the stored fields of operations.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
 from orchestration.histories.operation import Kind, Operation
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 def has_order(history: Sequence[Operation], model: str, initial: Any = None) -> bool:

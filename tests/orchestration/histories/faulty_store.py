@@ -1,15 +1,10 @@
 """Small random histories of a store that sometimes serves old versions, or loses writes."""
 
-from __future__ import annotations
+from random import Random
+from typing import Any, NamedTuple
 
-from typing import TYPE_CHECKING, Any, NamedTuple
-
+from orchestration.histories.operation import Operation
 from tests.orchestration.histories.small import did
-
-if TYPE_CHECKING:
-    from random import Random
-
-    from orchestration.histories.operation import Operation
 
 WORKLOADS = [
     ["write"],

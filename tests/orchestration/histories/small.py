@@ -1,19 +1,13 @@
 """Builders and strategies for histories."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from hypothesis import strategies as st
 
-from orchestration.histories.operation import Kind, Operation, Outcome
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from orchestration.histories.operation import Value
+from orchestration.histories.operation import Kind, Operation, Outcome, Value
 
 OUTCOMES = {"ok": 6, "unknown": 2, "failed": 1, "under_acknowledged": 1}
 

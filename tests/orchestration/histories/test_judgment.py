@@ -1,7 +1,5 @@
 """All checkers together, and the command that calls them."""
 
-from __future__ import annotations
-
 import io
 import json
 import shlex

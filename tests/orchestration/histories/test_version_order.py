@@ -1,7 +1,5 @@
 """Strict serializability by positions: the cases that are easy to get wrong."""
 
-from __future__ import annotations
-
 import pytest
 
 from orchestration.histories.operation import Verdict

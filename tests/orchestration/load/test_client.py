@@ -1,7 +1,5 @@
 """The client over HTTP: outcomes and error codes as they are, nothing sent twice."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The clients of chaos runs record a valid history against a real node."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Drivers of any engine: how they are found; and the store's HTTP answers, however they arrive."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import sys

@@ -1,7 +1,5 @@
 """The loops: on schedule whatever the store does, bounded, and honest about stalls."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import statistics

@@ -1,7 +1,5 @@
 """The clients of etcd and NATS: bytes as servers sent them, however they are split."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Any

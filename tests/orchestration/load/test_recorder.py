@@ -1,7 +1,5 @@
 """The recorder: exact to 0.1%, warm-up left out, every arrival accounted for."""
 
-from __future__ import annotations
-
 import heapq
 import math
 

@@ -1,7 +1,5 @@
 """Old names are translated to current ones, and everything else is unchanged."""
 
-from __future__ import annotations
-
 import argparse
 
 import pytest

@@ -1,7 +1,5 @@
 """The locustfiles as a user runs them: by file, by folder, headless and in the web form."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

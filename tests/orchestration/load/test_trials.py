@@ -1,7 +1,5 @@
 """Trials for real: Locust as a process, a leader to load, nothing left behind."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What users send: to whom, for which keys, and what counts as an error."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The client of Valkey and Redis: bytes as servers sent them, and real servers if there are any."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

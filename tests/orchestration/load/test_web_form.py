@@ -1,7 +1,5 @@
 """Locust's web UI as a process: what forged requests reach, and where the cluster's token goes."""
 
-from __future__ import annotations
-
 import html
 import json
 import socket

@@ -1,7 +1,5 @@
 """Load from workers: separate processes, on this machine or others, that share a trial."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """Starts Locust's web UI, and fills in its form."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -4,17 +4,16 @@
 ``git diff`` shows then, and at the files themselves in a browser, before they are committed.
 """
 
-from __future__ import annotations
-
 import difflib
 import io
 import re
 import shutil
 import sys
+from collections.abc import Callable, Mapping
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -28,17 +27,13 @@ from orchestration.commands.compare.noise import NoiseFloor
 from orchestration.commands.compare.report import document as document_of_comparison
 from orchestration.commands.compare.results import compare
 from orchestration.report import charts
+from orchestration.report.document import Document
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
 from tests.orchestration.engines.runbooks.memos import advice_for
 from tests.orchestration.report import simulated, simulated_custom, simulated_search
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from orchestration.report.document import Document
 
 FOLDER = Path(__file__).parent / "approved"
 RECORDED = Path(__file__).parents[2] / "compat" / "af77791e"

@@ -1,7 +1,5 @@
 """Parses JUnit reports."""
 
-from __future__ import annotations
-
 import re
 from xml.etree import ElementTree as ET
 

@@ -1,18 +1,14 @@
 """What each medium shows of a document, as text."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rich.console import Console
 
 from orchestration.report import media
+from orchestration.report.document import Document
 from orchestration.report.media import print_document
-
-if TYPE_CHECKING:
-    from orchestration.report.document import Document
 
 
 def printed(document: Document, width: int, **options: Any) -> str:

@@ -4,21 +4,16 @@ Each write's wait is the k-th smallest of n drawn delays plus a small cost of th
 what a report should say is known beforehand.
 """
 
-from __future__ import annotations
-
 import functools
 import json
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
 
 import numpy as np
 
 from orchestration.analysis import stats
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from pathlib import Path
-
 
 COST_MS = 0.6
 SECONDS = 10.0

@@ -1,18 +1,14 @@
 """Simulated runs of a custom workload, in which each commit waits 4 ms per k."""
 
-from __future__ import annotations
-
 import functools
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from orchestration.analysis import stats
 from tests.orchestration.report import simulated
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from pathlib import Path
 
 WAIT_MS = 4.0
 RATES_PER_S = (609.0, 350.0, 133.0, 120.0, 110.0, 100.0)

@@ -1,32 +1,26 @@
 """Simulated saturation runs on stores whose capacity is known."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from orchestration.commands.saturate.command import search
-from orchestration.commands.saturate.results import SearchRun, summarise
+from orchestration.commands.saturate.results import SaturationSummary, SearchRun, summarise
 from orchestration.config.goal import Goal, make_goal
 from orchestration.config.request import to_scenario
+from orchestration.config.scenario import PlannedTrial
 from orchestration.runner.forecast import Forecast
 from orchestration.runner.progress import Progress
 from orchestration.runs.records import TrialRow, read_run
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from pathlib import Path
-
-    from orchestration.commands.saturate.results import SaturationSummary
-    from orchestration.config.scenario import PlannedTrial
-
-    # What replaces the fields of the n-th trial of a k at this rate.
-    Store = Callable[[float, int], dict[str, Any]]
+# What replaces the fields of the n-th trial of a k at this rate.
+type Store = Callable[[float, int], dict[str, Any]]
 
 SCENARIO = to_scenario(sweep_request(duration_s=40.0), fresh_seed=1)
 FIGURES = ("mean", "p50", "p95", "p99", "max")

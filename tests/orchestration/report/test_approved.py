@@ -1,7 +1,5 @@
 """Reports match their approved output; ``approval.py`` explains how to update it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.orchestration.report import approval

@@ -1,7 +1,5 @@
 """The table on terminals of all widths."""
 
-from __future__ import annotations
-
 import io
 from collections import Counter
 

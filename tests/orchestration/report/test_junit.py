@@ -1,7 +1,5 @@
 """``junit.xml`` as the CI systems' schemas want it, written here as checks of structure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

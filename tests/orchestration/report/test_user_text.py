@@ -1,7 +1,5 @@
 """Labels, zones and folder names stay text in every block and every medium."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from xml.etree import ElementTree as ET
 

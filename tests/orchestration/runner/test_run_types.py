@@ -1,7 +1,5 @@
 """A new chart needs only a block in one document, and a new run type only a registration."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import replace

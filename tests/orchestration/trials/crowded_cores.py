@@ -4,18 +4,14 @@ Each process works on one thing at a time, in the order in which things come. On
 waits until a core is free, and gives it back when it is done, or after a time slice if others wait.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from statistics import fmean
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import NamedTuple
 
 CORES = 2
 SLICE_US = 1_000.0

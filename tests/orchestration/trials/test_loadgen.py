@@ -1,7 +1,5 @@
 """The load generator's command line, environment and deadline."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import re

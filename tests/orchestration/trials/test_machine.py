@@ -1,7 +1,5 @@
 """How `MachineWatch` interprets the system's counters."""
 
-from __future__ import annotations
-
 import math
 import os
 import sys

@@ -1,20 +1,15 @@
 """Opens PyMySQL connections with exactly the TLS that was asked for, and explains failures."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pymysql
 from pymysql.constants import CLIENT
 
-from orchestration.load.contract.mysql.url import TlsMode
+from orchestration.load.contract.mysql.url import Server, TlsMode
 from orchestration.load.contract.tls_errors import isolate_errors
-
-if TYPE_CHECKING:
-    from orchestration.load.contract.mysql.url import Server
 
 CONNECT_TIMEOUT_S: Final = 5
 # The numbers of errors that come from the client library or the network, not from the server.

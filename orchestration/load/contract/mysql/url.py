@@ -138,7 +138,7 @@ class Options:
     option_file: str | None = None
     others: tuple[tuple[str, str], ...] = ()
 
-    def over(self, base: "Options") -> Self:
+    def over(self, base: Options) -> Self:
         """Return these options, completed by ``base``. Values that belong together stay so."""
         place = self if self.hosts or self.socket else base
         trust = self if self.ca or self.capath else base

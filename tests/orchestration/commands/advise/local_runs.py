@@ -1,7 +1,5 @@
 """Simulated sweeps and chaos runs of a local cluster, and the advice on them."""
 
-from __future__ import annotations
-
 import tempfile
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``quorumeter advise``: joins latency and data loss, and checks the user's requirements."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

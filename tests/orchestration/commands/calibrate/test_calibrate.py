@@ -1,10 +1,8 @@
 """``quorumeter calibrate`` without its sweeps: what it plans, stores and prints."""
 
-from __future__ import annotations
-
 import json
 import math
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -13,15 +11,13 @@ from orchestration.cli.main import run
 from orchestration.commands import calibrate
 from orchestration.commands.compare.noise import read_noise_floor
 from orchestration.commands.sweep import command
+from orchestration.config.scenario import Scenario
 from orchestration.runner.benchmark import Benchmark, resolve
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.machine import machine
 from tests.orchestration.report import simulated
-
-if TYPE_CHECKING:
-    from orchestration.config.scenario import Scenario
 
 SHORT = ["--runs", "3", "--trials", "2", "--k", "0,1", "--duration", "1", "--seed", "7"]
 

@@ -1,7 +1,5 @@
 """Chaos runs that are built without a cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The plan of a chaos run, and the conclusions from its records."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -1,7 +1,5 @@
 """Comparing two runs: pairing, verdicts, refusals and wording."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any

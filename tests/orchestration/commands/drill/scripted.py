@@ -53,7 +53,7 @@ class Truth:
     start_ns: int
     old_server: str
     new_server: str = ""
-    lost: list["Write"] = field(default_factory=list)
+    lost: list[Write] = field(default_factory=list)
     unknown: int = 0
     committed: int = 0
 

@@ -1,12 +1,10 @@
 """The search on a fake cluster: its trials, files and messages, however it ends."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import pytest
@@ -16,6 +14,7 @@ from orchestration.cli.main import run as run_command
 from orchestration.commands.saturate.command import search as search_rates
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.config.goal import make_goal
+from orchestration.config.scenario import PlannedTrial
 from orchestration.errors import UsageError
 from orchestration.runner import benchmark
 from orchestration.runner.measurement import Measurement
@@ -30,9 +29,6 @@ from tests.orchestration.commands.sweep.faked import (
     rows,
 )
 from tests.orchestration.stand_ins import group_of
-
-if TYPE_CHECKING:
-    from orchestration.config.scenario import PlannedTrial
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 

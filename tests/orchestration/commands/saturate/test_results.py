@@ -1,7 +1,5 @@
 """The results of searches on simulated stores with known limits."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Reports a simulated sweep of a custom workload."""
 
-from __future__ import annotations
-
 from orchestration.commands.sweep import report
 from orchestration.commands.sweep.results import summarise
 from orchestration.runs.records import read_run

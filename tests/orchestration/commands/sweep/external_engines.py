@@ -1,7 +1,5 @@
 """Simulated sweeps of other engines than the built-in store."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Plans sweeps with link delays."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from typing import Any

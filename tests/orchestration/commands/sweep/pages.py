@@ -1,7 +1,5 @@
 """Parses the HTML report of a sweep."""
 
-from __future__ import annotations
-
 from html.parser import HTMLParser
 
 VOID = {"meta", "link", "img", "br", "hr"}

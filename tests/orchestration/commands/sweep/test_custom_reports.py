@@ -1,7 +1,5 @@
 """Reports, thresholds, comparisons and advice for custom workloads, from simulated runs."""
 
-from __future__ import annotations
-
 import html
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Sweeps of external engines, which only their own module and driver know about."""
 
-from __future__ import annotations
-
 import json
 from typing import Literal
 

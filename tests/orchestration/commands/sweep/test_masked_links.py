@@ -1,7 +1,5 @@
 """If the machine's overhead exceeds the link delays, no report ranks the write quorums."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -3,8 +3,6 @@
 ``runs/before`` has it as it was left, with ``cells.jsonl`` and the settings' old names.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """All files of a report, as a reader finds them."""
 
-from __future__ import annotations
-
 import html
 import re
 import shlex

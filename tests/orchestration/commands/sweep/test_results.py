@@ -1,7 +1,5 @@
 """The summary of simulated runs, whose truth is known beforehand."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which trials of a sweep are run, and which of them count."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from contextlib import nullcontext

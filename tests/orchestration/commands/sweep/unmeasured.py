@@ -1,7 +1,5 @@
 """A stand-in for the load generator."""
 
-from __future__ import annotations
-
 from orchestration.config.scenario import BURN_IN
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.replica_check import Parity

@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 import httpx
 import pytest
@@ -16,9 +16,6 @@ from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
 from orchestration.errors import ClusterError
 from tests.orchestration.clusters import described
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 def compose_cluster(control=None, **settings):

@@ -1,7 +1,5 @@
 """The nodes' state, their leader, and the candidates for promotion, as seen from outside."""
 
-from __future__ import annotations
-
 import dataclasses
 import threading
 

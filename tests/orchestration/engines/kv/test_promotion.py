@@ -1,7 +1,5 @@
 """The preview that is requested before a promotion, and how it is interpreted."""
 
-from __future__ import annotations
-
 import json
 
 import httpx

@@ -4,8 +4,6 @@ There `select` refuses three empty lists, reports a refused connection in the th
 ends a wait that nothing ended sooner with a tick of the clock.
 """
 
-from __future__ import annotations
-
 import ctypes
 import math
 import select

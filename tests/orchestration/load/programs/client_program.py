@@ -4,15 +4,13 @@ A program of its own since gevent must stay out of pytest's process. With the ar
 "macos" it waits as on that system.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import socket
 import statistics
 import sys
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
 from urllib.parse import urlsplit
 
@@ -30,15 +28,13 @@ from orchestration.load.drivers.nats import NatsProtocol
 from orchestration.load.sending import sockets
 from orchestration.load.sending.client import (
     NS_PER_S,
+    Client,
     Exchange,
     Request,
     now_ns,
     reduce_wakeup_latency,
 )
 from orchestration.load.sending.sockets import SocketClient, open_client
-
-if TYPE_CHECKING:
-    from orchestration.load.sending.client import Client
 
 TIMEOUT_S = 0.3
 UNKNOWN_FAMILY = 255

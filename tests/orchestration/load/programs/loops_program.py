@@ -3,12 +3,11 @@
 A program of its own since gevent must stay out of pytest's process.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterable
+from typing import Any
 
 import gevent
 from gevent.event import Event
@@ -21,9 +20,6 @@ from orchestration.load.measuring.recorder import Recorder
 from orchestration.load.measuring.waiting import WaitingClients
 from orchestration.load.sending.client import NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.sending.driver_clients import GreenletClient
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 
 class Engine(Driver):

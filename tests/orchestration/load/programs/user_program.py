@@ -3,13 +3,12 @@
 A program of its own since gevent and Locust must stay out of pytest's process.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import socket
 import sys
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterable
+from typing import Any
 
 import gevent
 from gevent.event import AsyncResult
@@ -23,10 +22,6 @@ from orchestration.load.measuring.run import Run, load_records
 from orchestration.load.sending.client import NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.sending.sockets import open_client
 from orchestration.load.user import KvUser
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
 
 SIZE = 40
 KEYS = 30

@@ -3,23 +3,18 @@
 Arguments: the primary's port, and the replica's pid, which this stops at the end.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING
 
 import gevent
 
 from orchestration.load.drivers import valkey
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
+from orchestration.load.sending.client import Client
 from orchestration.load.sending.sockets import open_client
-
-if TYPE_CHECKING:
-    from orchestration.load.sending.client import Client
 
 LIMIT_S = 30.0
 

@@ -2,16 +2,13 @@
 
 # mypy: disable-error-code="untyped-decorator"
 # Locust's event hooks are not typed.
-from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from locust import events
 
+from orchestration.load.sending.client import Request
 from orchestration.load.user import KvUser
-
-if TYPE_CHECKING:
-    from orchestration.load.sending.client import Request
 
 
 class Writes(KvUser):
