@@ -9,14 +9,12 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from subprocess import Popen
-from typing import IO, Any, Final, Generic, Self, TypeVar
+from typing import IO, Any, Final, Self
 
 import msgspec
 
 MAX_LINE_BYTES: Final = 1024 * 1024
 _READ_BYTES: Final = 64 * 1024
-
-MessageT = TypeVar("MessageT")
 
 
 class ChannelError(Exception):
@@ -35,7 +33,7 @@ def encode(message: object) -> bytes:
     return msgspec.json.encode(message) + b"\n"
 
 
-class Decoder(Generic[MessageT]):
+class Decoder[MessageT]:
     """Splits a byte stream into messages of a type that msgspec can decode."""
 
     def __init__(self, message_type: Any, max_line_bytes: int = MAX_LINE_BYTES) -> None:
@@ -66,7 +64,7 @@ class Decoder(Generic[MessageT]):
             raise InvalidMessageError(str(error)) from error
 
 
-class Channel(Generic[MessageT]):
+class Channel[MessageT]:
     """One end of a connection. It owns its streams, which must be unbuffered."""
 
     def __init__(

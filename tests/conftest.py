@@ -42,8 +42,6 @@ def pytest_collection():
     try:
         return (yield)
     finally:
-        if sys.version_info < (3, 14):  # later, Hypothesis takes its frozen generators for garbage
-            gc.freeze()
         gc.set_threshold(20_000)  # with the default, collections take 4% of the tests' CPU time
         gc.enable()
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Annotated, Any, ClassVar, Final, TypeVar
+from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
 from fastapi import APIRouter, Body, Path
@@ -74,7 +74,6 @@ NodeName = Annotated[
         openapi_examples={"follower1": {"value": "follower1"}},
     ),
 ]
-_Data = TypeVar("_Data")
 _decode_dump: Final = msgspec.json.Decoder(dict[str, str]).decode
 _ERRORS = document_errors(MalformedError, UnauthorizedError, NotLeaderError, InternalError)
 _BODY_ERRORS = document_errors(TooLargeError)
@@ -266,18 +265,18 @@ def _checked_dump(body: bytes) -> msgspec.Raw:
     return msgspec.Raw(body)
 
 
-async def _ask_all(
-    leader: Leader, peers: HttpPeers, path: str, decode: Callable[[bytes], _Data]
-) -> dict[str, _Data | dict[str, Any]]:
+async def _ask_all[Data](
+    leader: Leader, peers: HttpPeers, path: str, decode: Callable[[bytes], Data]
+) -> dict[str, Data | dict[str, Any]]:
     """Queries all followers concurrently; returns their responses, or errors, by URL."""
     urls = [link.url for link in leader.links]
     answers = await asyncio.gather(*(_ask(peers, url, path, decode) for url in urls))
     return dict(zip(urls, answers, strict=True))
 
 
-async def _ask(
-    peers: HttpPeers, url: str, path: str, decode: Callable[[bytes], _Data]
-) -> _Data | dict[str, Any]:
+async def _ask[Data](
+    peers: HttpPeers, url: str, path: str, decode: Callable[[bytes], Data]
+) -> Data | dict[str, Any]:
     try:
         return decode(
             await peers.get(url, path, FOLLOWER_ANSWER_TIMEOUT_S, MAX_FOLLOWER_ANSWER_BYTES)

@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import pairwise
-from typing import Generic, TypeVar
 
 MAX_DELAY_LIMIT_MS = 3_600_000.0
 MAX_POINTS = 1_000
@@ -20,8 +19,6 @@ NS_PER_MS = 1_000_000
 
 _MASK64 = (1 << 64) - 1
 _GOLDEN_GAMMA = 0x9E3779B97F4A7C15
-
-Item = TypeVar("Item")
 
 
 class DelayKind(StrEnum):
@@ -158,7 +155,7 @@ def _splitmix64(state: int) -> int:
     return state
 
 
-class LinkSchedule(Generic[Item]):
+class LinkSchedule[Item]:
     """The items on one link, each with its due time.
 
     Invariant: no item leaves before its due time, and items with equal due times leave in the order

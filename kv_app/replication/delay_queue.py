@@ -10,7 +10,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from typing import Final, Generic
+from typing import Final
 
 import msgspec
 
@@ -128,7 +128,7 @@ def _frame_of(
     return _encode(RawEntries(entries, stable_seq))
 
 
-class Wire(Generic[Item]):
+class Wire[Item]:
     """Messages in transit to this node, with one timer for all of them."""
 
     def __init__(self, arrive: Callable[[list[Item]], None], now_ns: Callable[[], int]) -> None:

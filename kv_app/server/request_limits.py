@@ -1,7 +1,6 @@
 """Checks of a request before the application sees it. Pure."""
 
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from kv_app.errors import MalformedError, StoreError, TooLargeError
 
@@ -12,7 +11,7 @@ MAX_PIPELINED_REQUESTS = 128
 MAX_REASON_CHARS = 200
 _FRAMING = frozenset({b"connection", b"content-length", b"transfer-encoding"})
 
-Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
+type Headers = Iterable[tuple[bytes, bytes]]
 
 
 def check_head(url: bytes, headers: Headers, received_bytes: int) -> None:

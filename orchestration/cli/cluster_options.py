@@ -7,7 +7,7 @@ with `with_cluster`. It then receives a `ClusterRequest`, whose `to_spec` return
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -187,10 +187,7 @@ def one_cluster(cluster: ClusterRequest) -> ClusterRequest:
     return warned(*warned(*cluster.with_one_ack()).with_one_size())
 
 
-T = TypeVar("T")
-
-
-def warned(request: T, warnings: list[str]) -> T:
+def warned[T](request: T, warnings: list[str]) -> T:
     for warning in warnings:
         warn(warning)
     return request

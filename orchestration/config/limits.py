@@ -7,7 +7,7 @@ import re
 import secrets
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import Field, dataclass, fields
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from orchestration.errors import bad_value
 from orchestration.load.contract import plan
@@ -19,12 +19,9 @@ _DURATION_PART = re.compile(rf"({_NUMBER})\s*(ms|s|m|h|)")
 _UNIT_S = {"": 1.0, "s": 1.0, "ms": 0.001, "m": 60.0, "h": 3600.0}
 _QUORUM_PART = re.compile(r"(\d{1,4})(?:-(\d{1,4}))?")
 
-N = TypeVar("N", int, float)
-V = TypeVar("V")
-
 
 @dataclass(frozen=True, slots=True)
-class Limit(Generic[N, V]):
+class Limit[N: (int, float), V]:
     """Values from ``low`` to ``high``, both allowed; of a pair, such as 0:100, both ends.
 
     Attributes:
@@ -84,7 +81,9 @@ def _plain(number: float) -> str:
     return exact(number).replace(",", "")
 
 
-def _span(low: N, high: N, number: Callable[[str], N], allowed: str) -> Limit[N, tuple[N, N]]:
+def _span[N: (int, float)](
+    low: N, high: N, number: Callable[[str], N], allowed: str
+) -> Limit[N, tuple[N, N]]:
     """Ranges: ``0:100``; ``20`` stands for ``20:20``."""
 
     def read(text: str) -> tuple[N, N]:

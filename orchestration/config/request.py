@@ -6,7 +6,7 @@ Options override the scenario file, which overrides environment variables and de
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from orchestration.compat import renamed
 from orchestration.config import limits
@@ -28,8 +28,6 @@ from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose,
 from orchestration.errors import UsageError, bad_value
 from orchestration.system import network
 from orchestration.text import series
-
-T = TypeVar("T")
 
 # 1,040 requests in 4 s: a trial's p99 needs 1,000. With a higher rate for a shorter time, nodes
 # would compete for two cores.
@@ -429,5 +427,5 @@ def _attach(request: SweepRequest, variables: Mapping[str, str]) -> SweepRequest
     )
 
 
-def _or(value: T | None, default: T) -> T:
+def _or[T](value: T | None, default: T) -> T:
     return default if value is None else value

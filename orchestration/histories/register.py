@@ -412,7 +412,7 @@ def find_order(operations: Iterable[Operation], budget: Budget) -> Verdict:
             return Verdict.VALID
         tried = visited.setdefault(state[:3], [])
         # A state that has used fewer unknown writes allows all that this one does.
-        if any(all(map(int.__le__, used, state.used)) for used in tried):
+        if any(all(map(int.__le__, used, state.used, strict=True)) for used in tried):
             continue
         tried.append(state.used)
         if not budget.spend(len(candidates) + len(tried)):

@@ -7,7 +7,7 @@ Markdown. All strings are plain text with optional code spans. Include a user's 
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -97,7 +97,7 @@ class Chart:
     is_empty: bool = False
 
 
-Point: TypeAlias = tuple[float, float | None]
+type Point = tuple[float, float | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,7 +180,7 @@ class ClusterInfo:
     facts: Sequence[tuple[str, str]]
 
 
-Block: TypeAlias = Table | Chart | Curves | Prose | Terms | Section | ClusterInfo
+type Block = Table | Chart | Curves | Prose | Terms | Section | ClusterInfo
 
 
 class Judgement(NamedTuple):

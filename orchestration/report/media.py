@@ -169,7 +169,7 @@ def drawn(columns: Sequence[Column]) -> RichTable:
             overflow="fold",
         )
     for texts in zip(*(column.texts for column in columns), strict=True):
-        table.add_row(*map(_styled, texts, columns))
+        table.add_row(*map(_styled, texts, columns, strict=True))
     return table
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from orchestration.errors import ExitCode, UsageError
 from orchestration.report import junit
@@ -31,12 +31,10 @@ RUN_TYPES = [
     folder.REHEARSAL,
     folder.ESTIMATE,
 ]
-Records = TypeVar("Records")
-Summary = TypeVar("Summary")
 
 
 @dataclass(frozen=True, slots=True)
-class Report(Generic[Summary]):
+class Report[Summary]:
     """The results of a run as typed records, and the document that shows them."""
 
     summary: Summary
@@ -52,7 +50,7 @@ class Report(Generic[Summary]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RunType(Generic[Records, Summary]):
+class RunType[Records, Summary]:
     """A type of run.
 
     Attributes:

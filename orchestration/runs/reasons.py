@@ -6,15 +6,14 @@ Programs decide by the code. The text is made from it last, and is never parsed.
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from string import Formatter
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import fixed, latency_decimals, plural, span
 
-T = TypeVar("T")
-Value: TypeAlias = int | float | str | tuple[float, float]
+type Value = int | float | str | tuple[float, float]
 """A number, a text, or the range of a number over several trials."""
 
 
@@ -269,7 +268,7 @@ def combine(reasons: Sequence[Reason]) -> Reason:
     return Reason(reasons[0].code, values)
 
 
-def merge_reasons(reasons: Iterable[tuple[Reason, T]]) -> list[tuple[Reason, list[T]]]:
+def merge_reasons[T](reasons: Iterable[tuple[Reason, T]]) -> list[tuple[Reason, list[T]]]:
     """Combine the reasons that differ only in their numbers, and list the subjects of each."""
     groups: dict[tuple[object, ...], list[tuple[Reason, T]]] = {}
     for reason, subject in reasons:

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -25,8 +24,6 @@ from orchestration.trials.audit import audit, core_wait_share, usually_open
 from orchestration.trials.evidence import Backlog, Evidence
 from orchestration.trials.stalls import longest_stall_ms
 from orchestration.trials.watch import Observations
-
-T = TypeVar("T")
 
 # An event loop rounds its timeouts up to whole milliseconds, so up to one is not lag.
 LOOP_TIMER_MS = 1.0
@@ -184,7 +181,7 @@ def _operation_row(part: OperationResult) -> OperationRow:
     return OperationRow(part.ok, dict(part.errors), histograms)
 
 
-def _of_tasks(result: TrialResult, by_name: Mapping[str, T]) -> dict[str, T]:
+def _of_tasks[T](result: TrialResult, by_name: Mapping[str, T]) -> dict[str, T]:
     """Return the values of the names that the row keeps, if the trial had scheduled tasks."""
     names = result.operations.keys() & by_name.keys() if result.tasks else ()
     return {name: by_name[name] for name in sorted(names)}

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.engines.interface.capabilities import (
@@ -24,8 +24,6 @@ from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TrialResult
 from orchestration.runs.records import MachineUse
 from orchestration.trials.machine import MachineWatch
-
-T = TypeVar("T")
 
 
 class Observations(NamedTuple):
@@ -130,7 +128,7 @@ def compare_after(
     return compare_positions(cluster, timeout_s=SETTLE_TIMEOUT_S if is_shared else math.inf)
 
 
-def _result_or_none(ask: Callable[[], T]) -> T | None:
+def _result_or_none[T](ask: Callable[[], T]) -> T | None:
     """A cluster's answer; None if it fails, which the comparison of the replicas will report."""
     with suppress(ClusterError):
         return ask()

@@ -5,12 +5,14 @@ import logging
 import socket
 import struct
 from collections import Counter
+from collections.abc import Callable, Iterator
+from random import Random
 from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
 from websockets.exceptions import ConnectionClosed, InvalidStatus
-from websockets.sync.client import connect
+from websockets.sync.client import ClientConnection, connect
 
 from kv_app.core.messages import (
     DECODE_ERRORS,
@@ -22,16 +24,10 @@ from kv_app.core.messages import (
     LeaderMessage,
 )
 from tests.campaigns.campaign import Violation
+from tests.campaigns.nodes import Node
 from tests.campaigns.random_messages import NUMBERS, damaged, encode, random_message, random_noise
 
 _decode = msgspec.msgpack.Decoder(LeaderMessage).decode
-
-from collections.abc import Callable, Iterator
-from random import Random
-
-from websockets.sync.client import ClientConnection
-
-from tests.campaigns.nodes import Node
 
 ANSWER_TIMEOUT_S = 5.0
 # The library's threads would log every error that the fuzzing provokes.

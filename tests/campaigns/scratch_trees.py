@@ -11,16 +11,12 @@ from importlib.util import cache_from_source
 from pathlib import Path
 from queue import Queue
 from types import MappingProxyType
-from typing import TypeVar
 
 from tests.campaigns.campaign import Stage
 
 ROOT = Path(__file__).parents[2]
 # What pytest's exit codes say.
 GREEN, RED = 0, 1
-
-Item = TypeVar("Item")
-Fate = TypeVar("Fate")
 
 
 def make_trees(stage: Stage, count: int) -> list[Path]:
@@ -41,7 +37,7 @@ def _copy_to(target: Path) -> None:
             shutil.copy2(ROOT / name, target / name)
 
 
-def try_each(
+def try_each[Item, Fate](
     trees: Sequence[Path], items: Sequence[Item], attempt: Callable[[Path, Item], Fate]
 ) -> Iterator[Fate]:
     """Yields the results of attempts in input order. Each attempt has its own tree."""

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import psutil
 
@@ -20,7 +20,6 @@ ROOT = Path(__file__).parents[2]
 MARK = "QUORUMETER_TEST_MARK"
 # Trial statuses that reflect the machine rather than the store.
 BUSY = {"generator-bound", "saturated", "machine-bound"}
-Measured = TypeVar("Measured")
 
 
 @dataclass
@@ -138,7 +137,7 @@ def assert_told(exit_code: int | None, out: Path) -> None:
     assert exit_code == {"valid": 0, "unknown": 2}[summary["verdict"]]
 
 
-def calmly(measure: Callable[[Path], Measured], root: Path) -> tuple[Measured, Path]:
+def calmly[Measured](measure: Callable[[Path], Measured], root: Path) -> tuple[Measured, Path]:
     """Return the outcome of a sweep with valid results, and the root of its run.
 
     A sweep that was invalid because the machine was busy is repeated. The third attempt is final.

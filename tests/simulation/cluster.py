@@ -520,7 +520,7 @@ class Cluster:
         keys = self.random.sample(some, self.random.choice([1, 1, 1, 2]))
         values = [None if self.random.random() < deleted else f"v{self._count}" for _ in keys]
         if len(keys) > 1:
-            return Operation.BATCH, "", None, name, tuple(map(Change, keys, values))
+            return Operation.BATCH, "", None, name, tuple(map(Change, keys, values, strict=True))
         kind = Operation.DELETE if values[0] is None else Operation.PUT
         return kind, keys[0], values[0], name, ()
 

@@ -30,7 +30,7 @@ from enum import Enum, auto
 from functools import cached_property, partial
 from os.path import normpath
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -83,8 +83,6 @@ from orchestration.trials.local_target import is_on_this_machine
 
 # Runs of the first version have no workload, and only wrote.
 WRITES_ONLY: Final = {"", "writes"}
-
-Kind = TypeVar("Kind")
 
 
 class Why(Enum):
@@ -209,7 +207,7 @@ class _Runs:
             path: _OUTDATED for path, run in newest_first.items() if is_outdated(run, self.origins)
         }
 
-    def of(self, engine: str, *kinds: type[Kind]) -> dict[Path, Kind]:
+    def of[Kind](self, engine: str, *kinds: type[Kind]) -> dict[Path, Kind]:
         """Return the runs of these kinds, including skipped ones."""
         return {
             path: run
@@ -217,7 +215,7 @@ class _Runs:
             if isinstance(run, kinds) and self.origins[path].engine == engine
         }
 
-    def remaining(self, engine: str, *kinds: type[Kind]) -> dict[Path, Kind]:
+    def remaining[Kind](self, engine: str, *kinds: type[Kind]) -> dict[Path, Kind]:
         runs = self.of(engine, *kinds)
         return {path: run for path, run in runs.items() if path not in self.skipped}
 

@@ -134,7 +134,9 @@ def judge_part(
     )
     writes = Writes(operations)
     rounds = _with_final_losses(rounds, judgment.endings.lost)
-    rounds = [*map(writes.measure, rounds, [0, *(round_.whole_ns for round_ in rounds)])]
+    rounds = [
+        *map(writes.measure, rounds, [0, *(round_.whole_ns for round_ in rounds)], strict=False)
+    ]
     name = f"{HISTORIES}/{cluster_run.name}.jsonl.gz"
     write_history(cluster_run.run.path / name, [*operations, *final])
     for path in histories:

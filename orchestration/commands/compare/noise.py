@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 import msgspec
 
@@ -32,7 +32,7 @@ HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
 
 
 # By k, then by metric: {3: {"p99": 0.04}}.
-ByMetric: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
+type ByMetric = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
 
 
 class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):

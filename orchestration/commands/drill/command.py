@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from rich.console import Console
@@ -49,8 +49,6 @@ from orchestration.text import count, exact
 S_PER_HOUR: Final = 3_600
 # A command that only looks for abandoned tables holds each lock for a moment.
 LOCK_TIMEOUT_S: Final = 1.0
-
-T = TypeVar("T")
 
 
 class RunFolderError(QuorumeterError):
@@ -261,7 +259,7 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     return f"{text}It changes no setting and causes no failover."
 
 
-def _on_leader(probe: Probe, work: Callable[[Session], T]) -> T:
+def _on_leader[T](probe: Probe, work: Callable[[Session], T]) -> T:
     def connect_and_work() -> T:
         with closing(probe.connect(for_writes=True)) as session:
             return work(session)

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from operator import itemgetter
 from pathlib import Path
-from typing import Annotated, Final, Literal, TypeVar
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -39,7 +39,6 @@ MAX_TIME_NS: Final = 100 * 86_400 * NS_PER_S
 Ranges = list[tuple[int, int]]
 """Ascending numbers. Each pair has a first number, and the one after the last."""
 Expectation = Literal["failover", "no-failover"]
-Record = TypeVar("Record")
 # Guards the events file, to which the writers, the reader and the checks append from their threads.
 _EVENTS_LOCK: Final = threading.Lock()
 
@@ -307,7 +306,7 @@ class DrillRun(msgspec.Struct, frozen=True):
         """Yield the log of the application's requests, in the order of time."""
         return read_records(self.requests_path, request_log.Line)
 
-    def events(self, event_type: type[Record]) -> Iterator[Record]:
+    def events[Record](self, event_type: type[Record]) -> Iterator[Record]:
         events = read_records(self.folder / EVENTS_FILE, Event)
         return (event for event in events if isinstance(event, event_type))
 

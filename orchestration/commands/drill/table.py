@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from orchestration.commands.drill.records import Attempt, Check, Ranges, Setting, extend
 from orchestration.commands.drill.roster import Roster
@@ -27,10 +27,8 @@ POLL_S: Final = 0.05
 STATEMENT_LIMIT_S = 40.0
 _CODES: Final = {Outcome.OK: 1, Outcome.UNKNOWN: 2}
 
-T = TypeVar("T")
 
-
-def in_background(work: Callable[[], T]) -> Future[T]:
+def in_background[T](work: Callable[[], T]) -> Future[T]:
     """Start a daemon thread. An executor's thread would delay the exit while a server hangs."""
     future: Future[T] = Future()
 
@@ -44,7 +42,7 @@ def in_background(work: Callable[[], T]) -> Future[T]:
     return future
 
 
-def call_with_timeout(limit_s: float, work: Callable[[], T]) -> T:
+def call_with_timeout[T](limit_s: float, work: Callable[[], T]) -> T:
     """Call a function with a time limit. Ctrl-C works meanwhile, also on Windows."""
     future = in_background(work)
     deadline_s = time.monotonic() + limit_s

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Coroutine
 from contextlib import closing, suppress
 from dataclasses import dataclass
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from orchestration.commands.rehearsal.commits import Commits
 from orchestration.system import silence
@@ -27,8 +27,6 @@ MAX_CONNECTIONS: Final = 240 if sys.platform == "win32" else 400
 DRAIN_S: Final = 0.25
 REAP_EVERY_S: Final = 0.5
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True, eq=False)
@@ -127,7 +125,7 @@ class StableAddress:
     def _is_stranded(self, connection: _Connection) -> bool:
         return connection.is_silent or connection.server_port != self._server_port
 
-    def _call(self, work: Coroutine[None, None, T]) -> T:
+    def _call[T](self, work: Coroutine[None, None, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     # --- in the proxy's thread ------------------------------------------------------------------

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -48,8 +48,6 @@ from orchestration.text import count, exact, series
 LONGEST_DRILL_S: Final = 86_400.0
 # An estimate of the time in which a small application and Locust start.
 LOAD_START_S: Final = 3.0
-
-T = TypeVar("T")
 
 
 def rehearse(
@@ -190,7 +188,7 @@ class _Rehearsal:
             _store(replace(record, writes=checked), folder)
 
     @contextmanager
-    def _uninterrupted(self, manager: AbstractContextManager[T]) -> Iterator[T]:
+    def _uninterrupted[T](self, manager: AbstractContextManager[T]) -> Iterator[T]:
         """Defer stop signals while a context is entered, and while it is left."""
         stack = ExitStack()
         try:

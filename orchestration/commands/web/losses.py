@@ -4,16 +4,15 @@ from collections import deque
 from collections.abc import Hashable
 from dataclasses import dataclass
 from itertools import dropwhile
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from orchestration.commands.web.view import Failover, View
 
-C = TypeVar("C", bound=Hashable)
 MOST_SPANS = 1_000
 
 
 @dataclass(slots=True)
-class _Span(Generic[C]):
+class _Span[C: Hashable]:
     """One configuration under one leader, which committed the positions in (first, last]."""
 
     configuration: C
@@ -33,7 +32,7 @@ class Loss(NamedTuple):
     to_s: float
 
 
-class Ledger(Generic[C]):
+class Ledger[C: Hashable]:
     """Records which log positions were committed under each configuration."""
 
     def __init__(self) -> None:

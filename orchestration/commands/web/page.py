@@ -432,7 +432,7 @@ class PageModel:
 
 
 def _cells(name: str, row: Row, decimals: Iterable[int]) -> dict[str, Any]:
-    p50, p99, longest = map(fixed, row.latencies_ms, decimals)
+    p50, p99, longest = map(fixed, row.latencies_ms, decimals, strict=True)
     counts = {
         "acknowledged": row.acknowledged.total,
         "unknown": row.unknown,

@@ -3,17 +3,15 @@
 import copy
 import weakref
 from contextlib import suppress
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.spec import ClusterSpec
 
-C = TypeVar("C")
 
-
-class ConnectedCluster(BaseCluster, Generic[C]):
+class ConnectedCluster[C](BaseCluster):
     """Has one connection per URL. List it before `LocalCluster` or `AttachedCluster`."""
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:

@@ -5,7 +5,6 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 import filelock
 import msgspec
@@ -20,8 +19,6 @@ _REMEDY = f"Set {FOLDER_VARIABLE} to a folder that you can write to."
 # The state folder of a user without a home. No file can exist in it, so commands that only look
 # for state find none, and still work.
 _NO_FOLDER = Path(os.devnull, "quorumeter")
-
-T = TypeVar("T")
 
 
 def state_folder() -> Path:
@@ -69,7 +66,7 @@ class StateFile:
                 "then try again."
             ) from None
 
-    def parse(self, decode: Callable[[bytes], T]) -> T | None:
+    def parse[T](self, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded file; None if there is none.
 
         Raises:

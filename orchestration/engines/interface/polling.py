@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from orchestration.errors import ClusterError
 from orchestration.text import exact
@@ -11,8 +10,6 @@ POLL_S = 0.02
 # For how long a call to a user's cluster is tried again. The last attempt can end later.
 RETRY_S = 15.0
 RETRY_PAUSE_S = 0.5
-
-T = TypeVar("T")
 
 
 def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 30.0) -> None:
@@ -44,7 +41,7 @@ def holds_within(timeout_s: float, condition: Callable[[], bool]) -> bool:
     return True
 
 
-def with_retries(
+def with_retries[T](
     call: Callable[[], T], is_transient: Callable[[ClusterError], bool] = lambda _: True
 ) -> T:
     """Repeat a call while it raises `ClusterError`. After `RETRY_S`, raise the last error."""

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
 from importlib import import_module
-from typing import ClassVar, Final, Literal, NamedTuple, Protocol, TypeVar
+from typing import ClassVar, Final, Literal, NamedTuple, Protocol
 
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.revealed import Revealed
@@ -171,10 +171,9 @@ def probe_class(engine: Engine) -> type[Probe]:
     return probe
 
 
-S = TypeVar("S", bound=Session)
-
-
-def first_session(attempts: Iterable[Callable[[], S]], skipped: set[Symptom] | None = None) -> S:
+def first_session[S: Session](
+    attempts: Iterable[Callable[[], S]], skipped: set[Symptom] | None = None
+) -> S:
     """Try the hosts of an address in order, as client libraries do."""
     errors: list[ProbeError] = []
     for attempt in attempts:

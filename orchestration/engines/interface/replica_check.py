@@ -242,7 +242,7 @@ def compare_followers(
         except ClusterError as problem:
             return ReplicaParity(url, "error", detail=str(problem), cause="unreachable")
 
-    return Parity.of(map(result, follower_urls, follower_urls.values()), key_count)
+    return Parity.of(map(result, follower_urls, follower_urls.values(), strict=True), key_count)
 
 
 def nothing_compared(follower_urls: Mapping[str, str], reason: object) -> Parity:

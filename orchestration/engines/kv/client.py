@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import wraps
 from http import HTTPStatus
 from itertools import chain, islice
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 from urllib.parse import quote
 
 import httpx
@@ -21,9 +21,6 @@ from orchestration.engines.kv.refusals import TooLargeError, refusal_of
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
 from orchestration.text import count
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 # --------------------------------------------------------------------------------------------------
 # The nodes' responses.
@@ -120,7 +117,7 @@ def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any
     return {url: {"delay_ms": link.delay_ms, "ack_ms": link.ack_ms} for url, link in pairs}
 
 
-def as_record(kind: type[R], answer: object) -> R:
+def as_record[R](kind: type[R], answer: object) -> R:
     """Convert a node's response to a record, with each string made one safely printable line."""
     return msgspec.convert(_in_lines(answer), kind)
 
@@ -153,7 +150,7 @@ _NOT_NOW = {HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE}
 TOKEN_VARIABLE = "CLUSTER_TOKEN"  # noqa: S105 - the name of the variable, not a secret
 
 
-def _of_a_node(
+def _of_a_node[**P, R](
     read: Callable[Concatenate[NodeClient, str, P], R],
 ) -> Callable[Concatenate[NodeClient, str, P], R]:
     """Turn missing or malformed fields in a response into `ClusterError`."""
@@ -468,7 +465,7 @@ def delete_in_batches(
             remaining = chain(batch, remaining)
 
 
-def ask_at_once(urls: Collection[str], ask: Callable[[str], R]) -> dict[str, R | ClusterError]:
+def ask_at_once[R](urls: Collection[str], ask: Callable[[str], R]) -> dict[str, R | ClusterError]:
     """Call ``ask`` for all URLs concurrently; return each response or error by URL."""
 
     def answer(url: str) -> R | ClusterError:

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache, partial
 from itertools import zip_longest
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -24,8 +23,6 @@ from orchestration.engines.interface.replica_check import (
 from orchestration.engines.kv.client import Digest, NodeClient, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
-
-_Answer = TypeVar("_Answer")
 
 
 class Replicas:
@@ -70,13 +67,13 @@ class Replicas:
         dump = self._ask(known_url, url, lambda: self._control.dump(url), self._relayed_contents)
         return without(self._own_keys, dump)
 
-    def _ask(
+    def _ask[Answer](
         self,
         known_url: str,
         url: str,
-        directly: Callable[[], _Answer],
-        relayed: Callable[[], Mapping[str, _Answer]],
-    ) -> _Answer:
+        directly: Callable[[], Answer],
+        relayed: Callable[[], Mapping[str, Answer]],
+    ) -> Answer:
         if url not in self._unreachable:
             try:
                 return directly()

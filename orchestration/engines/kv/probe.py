@@ -11,7 +11,7 @@ from functools import partial
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from itertools import compress
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -38,8 +38,6 @@ from orchestration.engines.kv.inspection import Member
 from orchestration.engines.kv.original import curl_command
 from orchestration.errors import UsageError
 from orchestration.system import network
-
-T = TypeVar("T")
 
 # The store has no range scan, so a longer range is looked up in a dump of all keys.
 MAX_SINGLE_READS: Final = 200
@@ -210,7 +208,7 @@ class KvSession:
                 text = text[-2 * len(self._table) :] + chunk  # a key can span two chunks
                 yield from re.findall(key_pattern, text)
 
-    def _call(self, method: str, path: str, result: type[T], body: object = None) -> T:
+    def _call[T](self, method: str, path: str, result: type[T], body: object = None) -> T:
         with self._request(method, path, body) as response:
             return msgspec.json.decode(response.read(_CHUNK_BYTES), type=result)
 

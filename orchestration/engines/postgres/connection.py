@@ -2,15 +2,13 @@
 
 import math
 import time
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import psycopg
 from psycopg.abc import PQGen
 from psycopg.conninfo import conninfo_to_dict
 
 from orchestration.load.contract.postgres import connection_defaults
-
-T = TypeVar("T")
 
 # A standby rejects every query of a serializable transaction, which can be the default. This lasts
 # only for the query that it precedes, so it is safe through a pooler.
@@ -30,10 +28,10 @@ class Connection(psycopg.Connection[Any]):
 
     silence_limit_s = math.inf
 
-    def wait(self, gen: PQGen[T], *args: Any, **options: Any) -> T:
+    def wait[T](self, gen: PQGen[T], *args: Any, **options: Any) -> T:
         return super().wait(self._limited(gen), *args, **options)
 
-    def _limited(self, operation: PQGen[T]) -> PQGen[T]:
+    def _limited[T](self, operation: PQGen[T]) -> PQGen[T]:
         """Relies on psycopg to resume an operation regularly, even if its socket is not ready."""
         heard_s = time.monotonic()
         try:

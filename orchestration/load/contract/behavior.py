@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import zip_longest
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -49,7 +49,7 @@ class TaskRuns(msgspec.Struct):
         return max(self.squares.get(name, 0) / self.runs - self.mean(name) ** 2, 0.0)
 
 
-Mix: TypeAlias = dict[str, TaskRuns]
+type Mix = dict[str, TaskRuns]
 """By user class and task, such as "Customer.browse"."""
 
 

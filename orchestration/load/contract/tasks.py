@@ -1,11 +1,9 @@
 """What became of the tasks that the users of an ordinary locustfile took from a schedule."""
 
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
-
-Number = TypeVar("Number", int, float)
 
 # The longest time without progress in the logins, and the longest time for all of them.
 LOGIN_SILENCE_S: Final = 30.0
@@ -59,6 +57,6 @@ def merged_tasks(parts: Sequence[Tasks]) -> Tasks | None:
     )
 
 
-def _added(parts: Sequence[Mapping[str, Number]]) -> dict[str, Number]:
+def _added[Number: (int, float)](parts: Sequence[Mapping[str, Number]]) -> dict[str, Number]:
     names = sorted({name for part in parts for name in part})
     return {name: sum(part.get(name, 0) for part in parts) for name in names}

@@ -7,7 +7,7 @@ import math
 from abc import abstractmethod
 from contextlib import suppress
 from queue import Empty, LifoQueue
-from typing import Any, ClassVar, Final, Generic, TypeVar
+from typing import Any, ClassVar, Final
 
 from orchestration.load.drivers.base import (
     Driver,
@@ -20,10 +20,8 @@ CONNECTIONS = 16
 # How often a request that waits for a connection checks whether the pool may open another one.
 POLL_S = 0.1
 
-C = TypeVar("C")
 
-
-class PooledDriver(Driver, Generic[C]):
+class PooledDriver[C](Driver):
     """A pool of connections to one server; the one used last is used next."""
 
     follower_noun: ClassVar[str] = "replica"
@@ -126,7 +124,7 @@ PENDING: Final = object()
 MAX_POLLED_VALUE = 2_000
 
 
-class PollableDriver(PooledDriver[C]):
+class PollableDriver[C](PooledDriver[C]):
     """A pool whose library can send an operation in one call, and read its response in another.
 
     The load generator then waits for all connections at once, and needs no greenlet per request.

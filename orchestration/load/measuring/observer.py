@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import cache, lru_cache, wraps
 from statistics import median_low
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import gevent
 from gevent import Greenlet
@@ -28,7 +28,6 @@ from orchestration.load.sending.client import NS_PER_MS, NS_PER_S, Exchange, Req
 if TYPE_CHECKING:
     from orchestration.load.measuring.run import OnSecond
 
-T = TypeVar("T")
 
 # How often the observer wakes up. How late it does so is the lag of the event loop.
 PROBE_NS = 10 * NS_PER_MS
@@ -217,7 +216,7 @@ class Observer:
         self._on_second(*self._recorder.take_second(now_ns(), self._in_flight()))
 
 
-def of_calling_user(by_user: Mapping[Greenlet, T]) -> T | None:
+def of_calling_user[T](by_user: Mapping[Greenlet, T]) -> T | None:
     """The entry of the user that the caller is, or that has started the caller's greenlet."""
     greenlet = gevent.getcurrent()
     entry = by_user.get(greenlet)

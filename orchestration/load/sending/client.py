@@ -20,7 +20,7 @@ from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.sleeping import SLEEP_SHARE
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write
 
-Series = Generator[Any, Any, None]
+Series = Generator[Any, Any]
 """Yields operations and receives the outcome of each; a failure is raised at its `yield`."""
 
 GENERATOR_ERROR = "generator_error"

@@ -98,10 +98,6 @@ def test_deeply_nested_history_is_refused(quorumeter, start, end, is_closed):
     code, message = quorumeter("check deep")
     assert code == ExitCode.USAGE
     assert "Cannot read deep" in message
-    # Later versions recurse as far as the stack allows, and may then find the syntax error.
-    if sys.version_info < (3, 14):
-        is_mismatched = start == "{:value " and not is_closed  # EDN's brackets are checked first
-        assert ("does not match" if is_mismatched else "nested too deeply") in message
 
 
 @on_posix

@@ -103,7 +103,7 @@ def test_change_can_be_checked_by_hand(make):
 
 def noisy(make, name, factors):
     rows = simulated.sweep([1], len(factors), delay_ms=(50.0, 60.0))
-    return make(name, map(simulated.scaled, rows, factors))
+    return make(name, map(simulated.scaled, rows, factors, strict=True))
 
 
 @pytest.mark.parametrize(
