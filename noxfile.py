@@ -31,7 +31,7 @@ ROOT = Path(__file__).parent
 TERMINATE_TIMEOUT_S = 60.0
 INTERRUPT_TIMEOUT_S = TERMINATE_TIMEOUT_S if sys.platform == "win32" else 1.0
 
-OLDEST_PYTHON = (3, 11)
+OLDEST_PYTHON = (3, 14)
 SUGGESTED_PYTHON = "3.14"  # the newest on which every feature works
 
 # Tests of real processes alternate between waiting and computing, so three at a time keep two cores
@@ -159,11 +159,6 @@ def install(session: nox.Session, extra: str) -> None:
         # For example, uv does not read pip's settings for a private index.
         session.warn("uv failed, so pip is used instead. This takes a minute or two.")
         install_lock(session, create_with_pip(session, folder), lock)
-    # Python 3.11 reads this file in the system's code page, which garbles a path with an accent.
-    for path_file in folder.glob("[Ll]ib/**/site-packages/*quorumeter.pth"):
-        # uv links the file from its cache, so writing in place would change other environments.
-        path_file.unlink()
-        path_file.write_text(os.path.relpath(ROOT.resolve(), path_file.parent.resolve()))
     stamp.write_text(wanted)
 
 

@@ -66,7 +66,7 @@ def temporary_certificates() -> Iterator[Certificates]:
 
 
 class _Authority:
-    """Sets the extensions that strict verification requires, the default since Python 3.13."""
+    """Sets the extensions that strict verification requires, which is the default."""
 
     def __init__(self, name: str) -> None:
         self._name = name

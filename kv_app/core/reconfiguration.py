@@ -7,7 +7,8 @@ acknowledged write is on fewer than f followers. So f must never be too high:
 - From k=3 to 1: enough nodes have to know the lower f first. Then k and f fall (rule 25).
 """
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from kv_app.core.membership import confirmations_of
 

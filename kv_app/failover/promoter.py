@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from kv_app.errors import NotAttemptedError, OutbidError, StorageError

@@ -1,8 +1,7 @@
 """Replaces a replica's log by the base of a new epoch, in one step (rule 15)."""
 
 from collections.abc import Sequence
-
-import msgspec
+from copy import replace
 
 from kv_app.core.log import EntryLog, HeldPositions
 from kv_app.core.membership import BaseRecord, HardState, Promise
@@ -36,7 +35,7 @@ def rebase(
         cluster_id: The cluster, if the node did not belong to one yet.
     """
     if cluster_id is not None:
-        replica.hard_state = msgspec.structs.replace(replica.hard_state, cluster_id=cluster_id)
+        replica.hard_state = replace(replica.hard_state, cluster_id=cluster_id)
     if staged.snapshot is None and staged.keep < replica.settled_seq:
         # None of the old contents can stay: a forced epoch may be missing even committed entries,
         # and a learner's log did not begin with a base.
@@ -46,7 +45,7 @@ def rebase(
         with replica.exit_on_failure():
             quarantine(replica.settings.data_dir, replica.hard_state.node_id, record.epoch, dropped)
     entries = sorted(staged.entries.values(), key=lambda entry: entry.seq)
-    hard_state = msgspec.structs.replace(replica.hard_state, base=record, promise=promise)
+    hard_state = replace(replica.hard_state, base=record, promise=promise)
     if replica.group_commit is not None:
         # Entries of the old epoch that still wait for the disk must not overwrite the new log.
         replica.group_commit.drop()
@@ -90,9 +89,7 @@ def _replace_tail(
     if storage is not None:
         stored = storage.hard_state
         stable = (stored.stable[0], min(stored.stable[1], keep))
-        hard_state = msgspec.structs.replace(
-            hard_state, checkpointed=stored.checkpointed, stable=stable
-        )
+        hard_state = replace(hard_state, checkpointed=stored.checkpointed, stable=stable)
         with replica.exit_on_failure():
             storage.replace_tail(hard_state, keep, _encoded(entries))
         hard_state = storage.hard_state
@@ -111,7 +108,7 @@ def _replace_all(
     storage, settings = replica.storage, replica.settings
     if storage is not None:
         reached = (hard_state.base.epoch if hard_state.base is not None else 0, snapshot.position)
-        hard_state = msgspec.structs.replace(hard_state, checkpointed=reached, stable=reached)
+        hard_state = replace(hard_state, checkpointed=reached, stable=reached)
         with replica.exit_on_failure():
             storage.switch(hard_state, _encoded(entries))
         hard_state = storage.hard_state

@@ -55,7 +55,7 @@ def open_storage(data_dir: Path, node_id: str, role: Role) -> Storage:
     if not find_spec("rocksdict"):
         raise StorageError(
             "DATA_DIR needs the package rocksdict, which is not installed. Install Quorumeter "
-            "with Python 3.11 to 3.14, where it is included."
+            "with Python 3.14, where it is included."
         )
     from kv_app.storage import opening  # noqa: PLC0415 - as above
 

@@ -4,6 +4,7 @@ import contextlib
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
+from copy import replace
 from typing import Any, Final
 
 import msgspec
@@ -149,13 +150,13 @@ class Replica:
 
     def save(self, **changes: Any) -> None:
         """Changes fields of ``hard_state``, durably."""
-        self.hard_state = msgspec.structs.replace(self.hard_state, **changes)
+        self.hard_state = replace(self.hard_state, **changes)
         if self.storage is not None:
             # The storage advances these three fields by itself: their values here may be old.
             stored = self.storage.hard_state
             with self.exit_on_failure():
                 self.storage.save(
-                    msgspec.structs.replace(
+                    replace(
                         self.hard_state,
                         checkpointed=stored.checkpointed,
                         stable=stored.stable,
@@ -296,9 +297,7 @@ class Replica:
             self.group_commit.drop()
             self.storage.stage_begin()
             self.storage.switch(
-                msgspec.structs.replace(
-                    self.hard_state, checkpointed=NO_POSITION, stable=NO_POSITION
-                ),
+                replace(self.hard_state, checkpointed=NO_POSITION, stable=NO_POSITION),
                 (),
             )
             self.hard_state = self.storage.hard_state

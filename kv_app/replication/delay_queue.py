@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from kv_app.core.bounds import MAX_BATCH_ENTRIES
-from kv_app.core.delays import DelayKind, Item, LinkSchedule
+from kv_app.core.delays import DelayKind, LinkSchedule
 from kv_app.core.log import LogRecord
 from kv_app.core.messages import RawDelayed, RawEntries
 from kv_app.replication.timer import Timer, make_timer

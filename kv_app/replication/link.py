@@ -7,6 +7,7 @@ leader. It knows nothing of quorums or of the meaning of entries.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from copy import replace
 from typing import Any, Protocol
 
 import msgspec
@@ -333,7 +334,7 @@ class Link(Reconnecting):
         channel = self._channel = await connect(address, headers, self, max_bytes=MAX_ACK_BYTES)
         self._check_allowed()
         self._was_forming = self._owner.base is None
-        hello = msgspec.structs.replace(
+        hello = replace(
             self._hello, last_seq=self._owner.log.last_seq, is_formed=not self._was_forming
         )
         self._send(_encode(hello))

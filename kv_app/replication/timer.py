@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-NS_PER_S = 1_000_000_000
 NS_PER_MS = 1_000_000
 # Arguments of Windows' SetProcessInformation. The last is a PROCESS_POWER_THROTTLING_STATE of
 # version 1, which selects IGNORE_TIMER_RESOLUTION (4) and turns it off.
@@ -57,14 +56,12 @@ class LoopTimer:
     A loop waits up to 1 ms longer than it is asked to. So this timer asks for less, and fires from
     1 ms before the time to 1 ms after it.
 
-    It approaches that time in steps. macOS may extend a wait by a quarter. On Windows before Python
-    3.13, the loop's clock advances every 15.6 ms, so a longer wait can end that much too late.
+    It approaches that time in steps, because macOS may extend a wait by a quarter.
     """
 
     early_ns = NS_PER_MS
 
     _STEP_SHARE = 0.75
-    _LONGEST_STEP_MS = 10
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_due: Callable[[], None]) -> None:
         self._loop = loop
@@ -75,7 +72,7 @@ class LoopTimer:
         """Sets the time."""
         self.close()
         left_ms = (due_ns - time.perf_counter_ns()) / NS_PER_MS
-        wait_ms = min(max(int(self._STEP_SHARE * left_ms), 1), self._LONGEST_STEP_MS)
+        wait_ms = max(int(self._STEP_SHARE * left_ms), 1)
         # The 0.25 ms are for loops that round up: a rounding error of the float would add 1 ms.
         self._handle = self._loop.call_later((wait_ms - 0.25) / 1000, self._after_step, due_ns)
 
@@ -91,14 +88,6 @@ class LoopTimer:
             self._handle.cancel()
 
 
-class _TimeSpec(ctypes.Structure):
-    _fields_ = (("s", ctypes.c_long), ("ns", ctypes.c_long))
-
-
-class _TimerSpec(ctypes.Structure):
-    _fields_ = (("interval", _TimeSpec), ("value", _TimeSpec))
-
-
 class DescriptorTimer:
     """A Linux timer with a descriptor, precise to tens of microseconds.
 
@@ -108,27 +97,16 @@ class DescriptorTimer:
 
     early_ns = 0
 
-    _NONBLOCK_CLOEXEC = 0o4000 | 0o2000000
-    _ABSOLUTE = 1
-
     def __init__(self, loop: asyncio.AbstractEventLoop, on_due: Callable[[], None]) -> None:
         self._loop = loop
         self._on_due = on_due
-        # Python's ``os`` has these calls from 3.13 on.
-        self._libc = ctypes.CDLL(None, use_errno=True)
-        self._spec = _TimerSpec()
-        self._spec_at = ctypes.byref(self._spec)
-        self._fd = self._libc.timerfd_create(time.CLOCK_MONOTONIC, self._NONBLOCK_CLOEXEC)
-        if self._fd < 0:
-            raise OSError(ctypes.get_errno(), "timerfd_create")
+        self._fd = os.timerfd_create(time.CLOCK_MONOTONIC, flags=os.TFD_NONBLOCK)
         loop.add_reader(self._fd, self._on_readable)
 
     def arm(self, due_ns: int) -> None:
         """Sets the time."""
-        value = self._spec.value
-        value.s, value.ns = divmod(max(1, due_ns), NS_PER_S)  # all zero would disarm it
-        if self._libc.timerfd_settime(self._fd, self._ABSOLUTE, self._spec_at, None) < 0:
-            raise OSError(ctypes.get_errno(), "timerfd_settime")
+        # A time of zero would disarm it.
+        os.timerfd_settime_ns(self._fd, flags=os.TFD_TIMER_ABSTIME, initial=max(1, due_ns))
 
     def close(self) -> None:
         """Stops the timer."""

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
+from copy import replace
 
 import msgspec
 
@@ -176,7 +177,7 @@ class WritePath:
         holders = sum(link.counts and link.progress.held.holds(seq) for link in links)
         if holders <= record.ack_count:
             return record
-        return msgspec.structs.replace(record, ack_count=holders)
+        return replace(record, ack_count=holders)
 
     def _append(self, entry: Entry) -> LogRecord:
         k = self.tracker.write_quorum

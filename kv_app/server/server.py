@@ -7,7 +7,7 @@ import math
 import os
 import socket
 import sys
-from dataclasses import replace
+from copy import replace
 
 import uvicorn
 from uvicorn.config import STARTUP_FAILURE

@@ -12,9 +12,8 @@ damage``).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import replace
 from typing import TYPE_CHECKING, Final
-
-import msgspec
 
 from kv_app.core.log import fingerprint_of
 from kv_app.core.membership import HardState, Position
@@ -279,9 +278,7 @@ class Storage:
         """Moves the checkpoint to a position, and deletes the log up to there."""
         first = log_key_after(self.hard_state.checkpointed[1])
         self._next.delete_range(first, log_key_after(position[1]))
-        self._put_hard_state(
-            msgspec.structs.replace(self.hard_state, checkpointed=position, stable=stable)
-        )
+        self._put_hard_state(replace(self.hard_state, checkpointed=position, stable=stable))
         self._postpone()
 
     def install(self, versions: Iterable[tuple[str, Version]], dropped: Iterable[str]) -> None:
@@ -348,7 +345,7 @@ class Storage:
             entries: The new entries, as (epoch, seq, encoded).
         """
         generation = self.hard_state.generation
-        self._replace(msgspec.structs.replace(hard_state, generation=generation), above, entries)
+        self._replace(replace(hard_state, generation=generation), above, entries)
 
     def switch(self, hard_state: HardState, entries: Iterable[tuple[int, int, bytes]]) -> None:
         """Replaces the whole contents by what was staged, durably and in one step.
@@ -358,7 +355,7 @@ class Storage:
             entries: The log's entries above the staged snapshot, as (epoch, seq, encoded).
         """
         generation = 1 - self.hard_state.generation
-        self._replace(msgspec.structs.replace(hard_state, generation=generation), 0, entries)
+        self._replace(replace(hard_state, generation=generation), 0, entries)
         self.stage_begin()
 
     def _replace(

@@ -30,7 +30,8 @@ then stops bisecting within half a doubling of that rung.
 import math
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import Final, Literal
 
 # The result of a trial: the store met the SLO or missed it, the load generator could not offer the

@@ -1,7 +1,7 @@
 """The commands that run or inspect a cluster: `up`, `status`, `failover`, `web` and more."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 import click

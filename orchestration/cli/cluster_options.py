@@ -5,7 +5,7 @@ with `with_cluster`. It then receives a `ClusterRequest`, whose `to_spec` return
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from copy import replace
 from functools import wraps
 from typing import Any
 

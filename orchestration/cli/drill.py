@@ -1,7 +1,7 @@
 """The command `drill`."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -147,8 +147,6 @@ def drill(
 
     Without URL, this is the same as `quorumeter rehearse`.
     """
-    import msgspec
-
     from orchestration.commands.drill import application
     from orchestration.commands.drill import command as drill_command
     from orchestration.commands.drill.records import DrillPlan
@@ -177,10 +175,10 @@ def drill(
         **{name: value for name, value in chosen.items() if value is not None},
     )
     if custom.locustfile:
-        plan = msgspec.structs.replace(plan, users=plan.users or LOCUST_USERS)
+        plan = replace(plan, users=plan.users or LOCUST_USERS)
         cluster = replace(cluster, engine=plan.engine, attach_url=plan.url)
         workload = application.read_workload(custom.locustfile, custom, cluster)
-        plan = msgspec.structs.replace(plan, workload=workload)
+        plan = replace(plan, workload=workload)
     return drill_command.drill(
         plan,
         out or DEFAULT_OUT,

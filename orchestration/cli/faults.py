@@ -1,7 +1,7 @@
 """The commands that inject faults: `chaos`, `node` and `reproduce`."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 

@@ -2,7 +2,7 @@
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
 import os
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 

@@ -6,7 +6,8 @@ standard deviations of their means; ``analysis.changes`` computes noise floors f
 
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from msgspec.structs import asdict

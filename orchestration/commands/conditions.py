@@ -8,8 +8,9 @@ import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, fields, replace
-from typing import Any, Final, Literal, NamedTuple, Self, cast
+from copy import replace
+from dataclasses import dataclass, field, fields
+from typing import Any, Final, Literal, NamedTuple, cast
 
 import msgspec
 
@@ -139,7 +140,7 @@ class RunConditions:
     duration_s: str | None = _condition("timing", "--duration")
     warmup_s: str | None = _condition("timing", "--warmup")
 
-    def differences(self, other: Self, free: Collection[str]) -> list[Difference]:
+    def differences(self, other: RunConditions, free: Collection[str]) -> list[Difference]:
         """Return what both runs know and differ in, except for the fields named in `free`."""
         differences = []
         for condition in fields(self):
@@ -153,7 +154,7 @@ class RunConditions:
             ]
         return differences
 
-    def with_cluster(self, spec: ClusterSpec) -> Self:
+    def with_cluster(self, spec: ClusterSpec) -> RunConditions:
         """Return these conditions on another cluster. What the spec leaves open is unknown."""
         links = spec.link_per_follower if spec.links else ()
         attached = spec.attached

@@ -7,7 +7,8 @@ needs 0.3 ms of CPU time per request adds that to each. docs/reference/run-files
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import chain, combinations, pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -321,8 +322,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
     for run in runs:
         taken = {result.engine for result in measured}
         measured += [
-            msgspec.structs.replace(result, engine=_unique_name(result.engine, taken))
-            for result in _measured(run)
+            replace(result, engine=_unique_name(result.engine, taken)) for result in _measured(run)
         ]
     ks = sorted({result.configuration.k for result in measured})
     engines = {run.manifest.engine: known(run.manifest.cluster.engine) for run in runs}

@@ -1,7 +1,8 @@
 """``quorumeter predict``: the latency and the risks of each write quorum, from the links alone."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from math import comb, inf
 from typing import TYPE_CHECKING
 

@@ -1,9 +1,10 @@
 """Turns the cluster options of any command into a validated `ClusterSpec`. Does no I/O."""
 
 from collections.abc import Collection
-from dataclasses import dataclass, fields, replace
+from copy import replace
+from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Final, Self, cast, get_args
+from typing import Final, cast, get_args
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import Link, same_links
@@ -101,7 +102,7 @@ class ClusterRequest:
 
     # --- combining options and files ------------------------------------------------------------
 
-    def over(self, base: Self) -> Self:
+    def over(self, base: ClusterRequest) -> ClusterRequest:
         """Return this request, completed by the settings of ``base`` that it does not exclude."""
         base = self._without_other_size(self._without_other_cluster(base))
         overrides = {
@@ -116,7 +117,7 @@ class ClusterRequest:
         overrides["settings"] = (*kept, *self.settings)
         return replace(base, **overrides)
 
-    def _without_other_cluster(self, base: Self) -> Self:
+    def _without_other_cluster(self, base: ClusterRequest) -> ClusterRequest:
         """Remove the engine, place and address of ``base`` if this request contradicts them."""
         has_engine = self.engine or self.attach_url
         if base.settings and has_engine and self.selected_engine != base.selected_engine:
@@ -138,7 +139,7 @@ class ClusterRequest:
             return replace(base, attach_url=None, engine=engine)
         return base
 
-    def _without_other_size(self, base: Self) -> Self:
+    def _without_other_size(self, base: ClusterRequest) -> ClusterRequest:
         if len(self.links or ()) == 1 < len(base.links or ()):  # one delay for all of its followers
             base = replace(base, followers=len(base.links or ()))
         if self.sizes is not None or (len(self.links or ()) > 1 and self.links != base.links):
@@ -149,7 +150,7 @@ class ClusterRequest:
             base = replace(base, quorums=None, sizes=None)
         return base
 
-    def without_unused(self) -> tuple[Self, list[str]]:
+    def without_unused(self) -> tuple[ClusterRequest, list[str]]:
         """Return this request without the options that have no effect, and a warning for each."""
         if self.attach_url is not None:
             return self._without_unused_by_existing()
@@ -162,7 +163,7 @@ class ClusterRequest:
         ]
         return replace(self, follower_urls=(), password_file=None), warnings
 
-    def _without_unused_by_existing(self) -> tuple[Self, list[str]]:
+    def _without_unused_by_existing(self) -> tuple[ClusterRequest, list[str]]:
         engine, request, warnings = self.selected_engine, self, []
         if self.sizes is not None and engine.axis != "size":
             request = replace(request, sizes=None)
@@ -178,7 +179,7 @@ class ClusterRequest:
             )
         return request, warnings
 
-    def with_one_ack(self) -> tuple[Self, list[str]]:
+    def with_one_ack(self) -> tuple[ClusterRequest, list[str]]:
         """Return this request with only its first acknowledgment level, and a warning if any."""
         if self.acks is None or len(self.acks) == 1:
             return self, []
@@ -188,7 +189,7 @@ class ClusterRequest:
         )
         return replace(self, acks=self.acks[:1]), [warning]
 
-    def with_one_size(self) -> tuple[Self, list[str]]:
+    def with_one_size(self) -> tuple[ClusterRequest, list[str]]:
         """Return this request with only its largest cluster size, and a warning if any."""
         if self.selected_engine.axis != "size" or self.attach_url is not None:
             return self, []

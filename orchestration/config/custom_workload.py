@@ -2,9 +2,10 @@
 
 import re
 import shlex
-from dataclasses import dataclass, fields, replace
+from copy import replace
+from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Final, Literal, Self
+from typing import Final, Literal
 from urllib.parse import unquote
 
 from orchestration.engines.interface.engine import Engine
@@ -152,7 +153,7 @@ class CustomRequest:
             return "--locustfile"
         return "--pgbench" if self.pgbench else ""
 
-    def over(self, base: Self) -> Self:
+    def over(self, base: CustomRequest) -> CustomRequest:
         """Return this request, completed by the settings of ``base`` that it does not exclude."""
         if self.locustfile is not None:
             base = replace(base, pgbench=(), pgbench_options=None, scale=None)

@@ -2,7 +2,7 @@
 
 import difflib
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final

@@ -3,7 +3,7 @@
 import os.path
 import re
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from orchestration.analysis.links import Link, leaders_zone, same_links

@@ -1,7 +1,7 @@
 """The faults of a rehearsal, and the cluster that they need. Does no I/O."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
+from copy import replace
 from typing import Final, Literal
 
 from orchestration.config import limits

@@ -4,7 +4,8 @@ Options override the scenario file, which overrides environment variables and de
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field, fields, replace
+from copy import replace
+from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, Self
 
@@ -101,7 +102,7 @@ class SweepRequest:
     def all_limits(self) -> tuple[Threshold, ...]:
         return (*(self.requirements or ()), *parse_thresholds(self.thresholds, "thresholds"))
 
-    def with_cluster(self, **changes: Any) -> Self:
+    def with_cluster(self, **changes: Any) -> SweepRequest:
         return replace(self, cluster=replace(self.cluster, **changes))
 
     def __post_init__(self) -> None:
@@ -122,7 +123,7 @@ class SweepRequest:
                 "only one of them."
             )
 
-    def over(self, base: Self) -> Self:
+    def over(self, base: SweepRequest) -> SweepRequest:
         """This request, completed by ``base``, but not by settings that it excludes.
 
         For example, clients of a closed loop exclude a rate.
@@ -140,7 +141,7 @@ class SweepRequest:
             overrides["thresholds"] = base.thresholds + self.thresholds
         return replace(base, **overrides)
 
-    def _without_excluded(self, base: Self) -> Self:
+    def _without_excluded(self, base: SweepRequest) -> SweepRequest:
         """``base`` without the settings that this request excludes."""
         # Beside a rate, users are not a load. They take the tasks of their locustfile at any rate.
         has_same_workload = self.workload is None and not self.custom.option
@@ -164,7 +165,7 @@ class SweepRequest:
             base = replace(base, processes=None)
         return base
 
-    def without_unused(self, kind: CustomKind | None = None) -> tuple[Self, list[str]]:
+    def without_unused(self, kind: CustomKind | None = None) -> tuple[SweepRequest, list[str]]:
         """Return this request without the settings that have no effect, and a warning for each.
 
         Args:

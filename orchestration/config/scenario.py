@@ -2,7 +2,8 @@
 
 import random
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, fields, replace
+from copy import replace
+from dataclasses import dataclass, fields
 from itertools import groupby
 from typing import Literal, Self, get_args
 

@@ -10,11 +10,11 @@ writes, if the workload has any. A request of a custom workload is named in quot
 import operator
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from copy import replace
 from decimal import Decimal
 from typing import Final, Literal, NamedTuple
 
 import msgspec
-from msgspec.structs import replace
 
 from orchestration.config import limits
 from orchestration.config.quantities import (

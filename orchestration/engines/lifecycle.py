@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from typing import cast
 
 from orchestration.engines.background import lookup

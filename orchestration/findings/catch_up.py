@@ -1,7 +1,7 @@
 """The measured and the predicted catch-up time of a configuration."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from orchestration.analysis.stats import estimate
 from orchestration.findings.figure import Figure

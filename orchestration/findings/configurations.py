@@ -7,11 +7,11 @@ has the reasons. Those bare numbers are for other programs: commands read the fi
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from copy import replace
 from statistics import fmean
 from typing import Any, Literal, get_args
 
 import msgspec
-from msgspec.structs import replace
 
 from orchestration.analysis import stats
 from orchestration.analysis.stats import FIGURES, STATISTICS, Estimate, estimate

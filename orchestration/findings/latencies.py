@@ -1,10 +1,9 @@
 """The figures of a configuration's latency, and of what it adds to that of a baseline."""
 
 from collections.abc import Sequence
+from copy import replace
 from statistics import fmean
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, Estimate, samples_for
 from orchestration.findings.distortion import link_delay_ms, possible_distortion_ms

@@ -2,11 +2,12 @@
 
 import math
 from collections.abc import Sequence
+from copy import replace
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from orchestration.analysis.stats import estimate
 from orchestration.config.limits import format_quorums

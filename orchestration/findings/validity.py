@@ -1,11 +1,10 @@
 """Decides which statistics are valid, and which of the others are upper bounds."""
 
 from collections.abc import Sequence
+from copy import replace
 from functools import lru_cache
 from statistics import fmean
 from typing import Literal, NamedTuple, get_args
-
-from msgspec.structs import replace
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import (

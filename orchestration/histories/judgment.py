@@ -3,12 +3,11 @@
 import heapq
 import json
 from collections.abc import Sequence
+from copy import replace
 from enum import StrEnum
 from functools import partial
 from itertools import pairwise
 from typing import NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.histories.operation import (

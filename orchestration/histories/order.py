@@ -20,10 +20,9 @@ import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from collections.abc import Iterable, Sequence
+from copy import replace
 from itertools import chain
 from typing import NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.histories.operation import (
     START,

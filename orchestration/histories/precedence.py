@@ -13,11 +13,10 @@ import math
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from copy import replace
 from itertools import pairwise
 from random import Random
 from typing import Any
-
-from msgspec.structs import replace
 
 from orchestration.histories.operation import (
     START,

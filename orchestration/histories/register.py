@@ -9,11 +9,10 @@ import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import replace
 from itertools import accumulate, pairwise
 from operator import itemgetter
 from typing import Any, NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.histories.operation import (
     LEAST_STEPS,

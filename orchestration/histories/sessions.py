@@ -3,11 +3,10 @@
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from copy import replace
 from functools import cached_property
 from itertools import takewhile
 from typing import NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.histories.operation import (
     START,

@@ -131,7 +131,7 @@ def _along_top(axes: Axes, labels: Sequence[Label]) -> dict[Label, Bbox]:
 
 def _drawn_lines(axes: Axes) -> list[Line2D]:
     """Omit the lines without a position, which exist only for the key."""
-    return [line for line in axes.lines if np.isfinite(line.get_xydata()).any()]
+    return [line for line in axes.lines if np.isfinite(np.asarray(line.get_xydata())).any()]
 
 
 def _pixels(axes: Axes, points: float) -> float:

@@ -1,7 +1,7 @@
 """Runs and checks the first trials of a sweep, which never count."""
 
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from orchestration.config.scenario import PlannedTrial, Scenario

@@ -6,7 +6,7 @@ import stat
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import replace
+from copy import replace
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple

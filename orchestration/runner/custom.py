@@ -3,10 +3,8 @@
 import hashlib
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
-
-import msgspec
 
 from orchestration.config.application import listening_address
 from orchestration.config.cluster import ClusterRequest
@@ -262,7 +260,7 @@ def _workload_of(
         has_host = any(user_class.host for user_class in classes)
         if may_load_leader and cluster.selected_engine.serves_http_users and not has_host:
             loads_leader = True
-            classes = tuple(msgspec.structs.replace(user, host=leader_url) for user in classes)
+            classes = tuple(replace(user, host=leader_url) for user in classes)
         _announce(path, classes, leader_url, is_scheduled=is_scheduled)
         _warn_of_localhost(path, classes)
     elif options.host is not None:

@@ -5,7 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -295,7 +295,7 @@ class Measurement:
         catch_up_ms = None
         if row.operation != "read":  # otherwise only the loading of its records was replicated
             catch_up_ms = mean_catch_up_ms(run.waits.of_all_writes, trial.k, spec.followers)
-        row = msgspec.structs.replace(
+        row = replace(
             row,
             catch_up_ms=catch_up_ms,
             last_write=run.last_write if trial.k == planned.k else None,
@@ -317,7 +317,7 @@ class Measurement:
         custom = self.scenario.custom
         if behavior is None or (custom and custom.loads_leader and run.is_log_unchanged):
             return behavior
-        return msgspec.structs.replace(behavior, has_ignored_leader=False)
+        return replace(behavior, has_ignored_leader=False)
 
     def _send_unmeasured(self, load: PlannedTrial) -> tuple[TrialResult, LoadgenError | None]:
         spec = self.scenario.cluster_of(load)

@@ -3,7 +3,8 @@
 import filecmp
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from orchestration.errors import ExitCode

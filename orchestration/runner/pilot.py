@@ -2,10 +2,8 @@
 
 import math
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final
-
-import msgspec
 
 from orchestration.analysis.pilot import LIMIT, Step, decide
 from orchestration.analysis.stats import SAMPLES_NEEDED
@@ -176,9 +174,7 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
         added_ms = [wait_ms - waits_ms[row.k] for k, wait_ms in waits_ms.items() if k != row.k]
         rows.append(row)
         strains.append(strain_of(rows[-1], added_ms))
-    pilot = msgspec.structs.replace(
-        pilot, rate_per_s=step.rate_per_s, is_sustained=step.is_sustained
-    )
+    pilot = replace(pilot, rate_per_s=step.rate_per_s, is_sustained=step.is_sustained)
     measurement.adopt(at_rate(scenario, pilot), pilot)
     measurement.progress.say(describe_choice(measurement.scenario, pilot), is_result=True)
     delay = separating_delay(scenario.cluster, rows, usable_cores(machine()))

@@ -22,7 +22,7 @@ A user's age is the number of tasks that it has run. `findings/settling.py` comp
 import math
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from orchestration.config.scenario import PlannedTrial, Scenario

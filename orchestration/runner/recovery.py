@@ -16,10 +16,8 @@ checks. Otherwise it continues, and the errors are a result.
 import math
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Final, NamedTuple
-
-from msgspec import structs
 
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.errors import QuorumeterError
@@ -74,7 +72,7 @@ class RecoveryWatch:
         if not self._health.has_worked:
             return
         # A trial whose load generator lagged is not invalid, even if the application has exited.
-        load = row if shows_overload(result) else structs.replace(row, errors={})
+        load = row if shows_overload(result) else replace(row, errors={})
         is_behind = row.status != "invalid" and not has_kept_up(load)
         was_turned_away = result.behavior is not None and result.behavior.was_turned_away
         if is_behind or was_turned_away:

@@ -1,6 +1,5 @@
 """Finds what an ``--init`` script needs of the test table, or of its schema."""
 
-import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -45,8 +44,7 @@ def used_objects(script: Path) -> UsedObjects:
 
 def _lines(script: Path, working_folder: Path, seen: set[Path]) -> Iterator[bytes]:
     """Yield the lines of a script and of those that it includes, without comments and quoting."""
-    # Unlike Path.is_file, this accepts a name that is too long, such as a row of a dump.
-    if not os.path.isfile(script) or script.resolve() in seen:  # noqa: PTH113
+    if not script.is_file() or script.resolve() in seen:
         return
     seen.add(script.resolve())
     for stored_line in read_lines(script, INIT_SCRIPT):

@@ -7,7 +7,8 @@ their ``manifest.json``.
 
 import json
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 from typing import Any

@@ -7,7 +7,7 @@ that mean is at least a quarter of the users. With a smaller mean, the wait is t
 """
 
 import math
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from orchestration.config.scenario import PlannedTrial, Scenario

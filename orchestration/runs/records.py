@@ -5,14 +5,14 @@ Unknown fields are ignored, so that an older version can make the report of a ne
 
 import codecs
 import csv
-import dataclasses
 import math
+from copy import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Annotated, Any, Literal, cast, get_args
 
 import msgspec
-from msgspec.structs import force_setattr, replace
+from msgspec.structs import force_setattr
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
@@ -500,7 +500,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         is_model_known = bool(links) and self.delay_model in DELAY_MODELS
         delay_model = cast("DelayModel", self.delay_model) if is_model_known else None
         return tuple(
-            dataclasses.replace(
+            replace(
                 spec,
                 ack=spec.ack or ack,
                 links=spec.links or links,

@@ -204,7 +204,7 @@ class _TolerantStream(io.TextIOBase):
         """Leave the stream to its owner.
 
         The garbage collector calls this. The inherited method would flush a stream that may be
-        closed or full by then, and Python 3.13 prints that error.
+        closed or full by then, and Python prints that error.
         """
 
     @contextmanager

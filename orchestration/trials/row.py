@@ -4,7 +4,7 @@ import json
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import msgspec
@@ -167,7 +167,7 @@ def trial_row(
         machine=observed.machine,
         parity=observed.parity,
         tasks=result.tasks,
-        behavior=result.behavior and msgspec.structs.replace(result.behavior, stages=[]),
+        behavior=result.behavior and replace(result.behavior, stages=[]),
         backlogs=_of_tasks(result, result.backlogs),
         fastest_ms=_of_tasks(result, result.fastest_ms),
         stall_ms=stall_ms,
@@ -220,7 +220,7 @@ def _with_total(
 
 def with_reason(row: TrialRow, reason: Reason) -> TrialRow:
     """Return the row with the reason why its trial is not ok."""
-    return msgspec.structs.replace(
+    return replace(
         row,
         reason=reason.describe(row.engine),
         reason_code=str(reason.code),

@@ -14,7 +14,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import SplitResult, urlsplit

@@ -6,6 +6,7 @@ import socket
 import struct
 from collections import Counter
 from collections.abc import Callable, Iterator
+from copy import replace
 from random import Random
 from typing import Any
 from urllib.parse import urlsplit
@@ -221,7 +222,7 @@ class HostileLeader:
             {"cluster_id": "another", "epoch": random.choice(NUMBERS)},
             {"epoch": past},
         ]
-        return msgspec.structs.replace(self._hello, **random.choice(changes))
+        return replace(self._hello, **random.choice(changes))
 
     def _harmless_message(self) -> Any:
         """A random channel message that a follower must not act on."""

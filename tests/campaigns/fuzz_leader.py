@@ -5,6 +5,7 @@ import struct
 import threading
 import time
 from collections import Counter
+from copy import replace
 from random import Random
 from types import TracebackType
 from typing import Any, Self
@@ -138,7 +139,7 @@ class HostileFollower:
                 {"epoch": random.choice(NUMBERS), "base_epoch": random.choice(NUMBERS)},
             ]
         )
-        channel.send(encode(msgspec.structs.replace(self._welcome(hello), **change)))
+        channel.send(encode(replace(self._welcome(hello), **change)))
         channel.send(encode(self._message()))
         return False
 
@@ -171,7 +172,7 @@ class HostileFollower:
         """A random message that does not name a newer epoch, which a leader would accept."""
         message = random_message(self._random, FollowerMessage)
         if isinstance(message, Refusal):
-            return msgspec.structs.replace(message, promised=0)
+            return replace(message, promised=0)
         return message
 
     def _welcome(self, hello: Hello) -> Welcome:

@@ -4,7 +4,7 @@ import argparse
 import io
 import random
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from pathlib import Path
 

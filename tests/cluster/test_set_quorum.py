@@ -5,7 +5,7 @@ import re
 import signal
 import subprocess
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

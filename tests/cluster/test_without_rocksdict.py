@@ -32,7 +32,7 @@ def missing(tmp_path):
 def test_command_is_refused_before_anything_starts(command, tool, missing, tmp_path):
     words = (tmp_path / "folder" if word == "FOLDER" else word for word in command.split())
     done = tool.run(*words, **missing)
-    assert "Python 3.11 to 3.14" in " ".join(done.stderr.split())
+    assert "Python 3.14" in " ".join(done.stderr.split())
     assert done.returncode == 64
     assert not (tmp_path / "folder").exists()
 
@@ -47,7 +47,7 @@ def test_node_does_not_fall_back_to_memory(missing, tmp_path):
         timeout=60,
         check=False,
     )
-    assert "Python 3.11 to 3.14" in done.stderr
+    assert "Python 3.14" in done.stderr
     assert "Traceback" not in done.stderr
     assert done.returncode == 74
     assert not (tmp_path / "data").exists()

@@ -1,7 +1,7 @@
 """Clusters with nodes of released versions."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from tests.cluster.nodes import wait_until

@@ -1,7 +1,7 @@
 """docs/store/settings.md: its table matches the variables that a node reads."""
 
-import dataclasses
 import re
+from copy import replace
 from decimal import Decimal
 
 import pytest
@@ -42,7 +42,7 @@ class Recording(dict[str, str]):
 
 def settings(**variables):
     """What a node reads from these variables alone, without what is random."""
-    return dataclasses.replace(Settings.from_environment(variables), start_id="", delay_seed=0)
+    return replace(Settings.from_environment(variables), start_id="", delay_seed=0)
 
 
 def test_every_variable_that_a_node_reads_has_a_row():

@@ -3,6 +3,7 @@
 import dataclasses
 import json
 from collections.abc import Callable, Mapping
+from copy import replace
 from types import MappingProxyType
 from typing import Any
 
@@ -43,7 +44,7 @@ def status(number: int, *, floor: int = 3, **changes: object) -> NodeStatus:
         config_seq=0,
         members=MEMBERS,
     )
-    return dataclasses.replace(node, **changes)
+    return replace(node, **changes)
 
 
 def outlook(asked: int, *numbers: int, **changes: object) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Branches of the pure modules that otherwise only real runs reach, where coverage is not seen."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -11,7 +11,7 @@ from tests.cluster.tool import ROOT
 from tests.orchestration.cli.installing import PROGRAM, follow_advice_of_runner, write_wheel
 from tests.packaging.user import GIT_URL, User
 
-PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
+PYTHONS = ("3.14", "3.15")
 PLATFORMS = (
     "x86_64-pc-windows-msvc",
     "aarch64-apple-darwin",
@@ -52,7 +52,7 @@ def test_older_python_is_refused_with_a_command_that_works(user, require_program
     nox = f"uvx --python {shell.quote(require_program('python3.9'))} nox"
     refusal = user.run(f"{nox} -s sweep -- --dry-run --label 'a b'", exit_codes=(1,))
     sentence, _, command = refusal.splitlines()[-1].partition(": ")
-    assert sentence == "Quorumeter needs Python 3.11 or newer, so run this instead"
+    assert sentence == "Quorumeter needs Python 3.14 or newer, so run this instead"
     assert not (user.folder / ".nox" / "bench").exists()
     assert "Session sweep was successful" in user.run(command)
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Sequence
+from copy import replace
 from random import Random
 from typing import Any, Protocol
 
@@ -36,8 +37,8 @@ _NOWHERE = Entry(0, 0, 1, "a", "a lie", None)
 _FAR = 1 << 60
 FALSE_ORDERS: tuple[LeaderMessage, ...] = (
     Entries([_NOWHERE], 0),
-    Entries([msgspec.structs.replace(_NOWHERE, epoch=_FAR, seq=1)], 0),
-    Entries([msgspec.structs.replace(_NOWHERE, epoch=1, seq=-1)], 0),
+    Entries([replace(_NOWHERE, epoch=_FAR, seq=1)], 0),
+    Entries([replace(_NOWHERE, epoch=1, seq=-1)], 0),
     Replace(_FAR),
     SnapshotBegin(-1, 0),
     SnapshotBegin(_FAR, _FAR),

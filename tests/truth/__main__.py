@@ -9,6 +9,7 @@ written to a file as JSON lines.
 
 import shutil
 from collections.abc import Sequence
+from copy import replace
 from pathlib import Path
 from typing import Any
 
@@ -119,7 +120,7 @@ def document_of(finding: Finding, row: TrialRow) -> dict[str, Any]:
             name: figure._asdict() | {"is_right": figure.is_right}
             for name, figure in finding.figures.items()
         },
-        "trial": msgspec.structs.replace(row, operations={}),
+        "trial": replace(row, operations={}),
     }
 
 

@@ -1,8 +1,7 @@
 """Runs the tool on a store: one trial, measured, audited and reported as in a sweep."""
 
+from copy import replace
 from pathlib import Path
-
-import msgspec
 
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.engines.interface.replica_check import Parity
@@ -58,7 +57,7 @@ def measure(condition: Condition, store: Store, folder: Path) -> tuple[TrialResu
     except LoadgenError as error:
         result, failure = empty_result(), error.reason
     row = row_of(condition, result, machine.use(result))
-    return result, msgspec.structs.replace(row, reason=failure) if failure else row
+    return result, replace(row, reason=failure) if failure else row
 
 
 def row_of(condition: Condition, result: TrialResult, machine: MachineUse) -> TrialRow:

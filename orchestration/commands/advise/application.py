@@ -1,9 +1,8 @@
 """The three answers with which an application's memo begins: cost, load and failover; pure."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.commands.advise import cost_sentences, rehearsals
 from orchestration.commands.advise.cost import is_cost_known, main_cost

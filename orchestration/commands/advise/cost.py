@@ -1,9 +1,8 @@
 """The added latency that the advice shows for each write quorum; pure."""
 
 from collections.abc import Mapping
+from copy import replace
 from typing import NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.commands.advise.policy import option_with_same_cost
 from orchestration.commands.advise.summary import Advice, Option

@@ -1,9 +1,8 @@
 """What sweeps, estimates and drills have shown about a user's existing cluster; pure."""
 
 from collections.abc import Iterator, Sequence
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.commands.advise import observing

@@ -1,9 +1,8 @@
 """Words the decision as the memo's headline; pure."""
 
 from collections.abc import Mapping
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.commands.advise.decision import (
     Cause,

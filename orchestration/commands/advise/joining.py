@@ -16,7 +16,7 @@ machine.
 """
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from orchestration.commands.conditions import Difference, RunConditions, names_in, of_sweep

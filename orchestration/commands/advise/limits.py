@@ -1,9 +1,8 @@
 """The figures that a sweep has for each requirement, and the limits that runs breached; pure."""
 
 from collections.abc import Iterator
+from copy import replace
 from typing import NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.commands.advise.cost import result_of
 from orchestration.commands.advise.load import latency_at

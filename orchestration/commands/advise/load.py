@@ -2,9 +2,8 @@
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.commands.advise.evidence import LATENCIES
 from orchestration.commands.advise.joining import why_other_workload

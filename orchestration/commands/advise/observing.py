@@ -6,9 +6,8 @@ step has to know about it. What is not a quantity is in ``facts.py``.
 
 import math
 from collections.abc import Iterator, Sequence
+from copy import replace
 from functools import partial
-
-from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval
 from orchestration.analysis.wait import MS_PER_S

@@ -1,7 +1,7 @@
 """The configuration that an option stands for; pure."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
 
 from orchestration.analysis.guarantees import Layout, guarantees, majority_quorum
 from orchestration.commands.advise.summary import Advice, ExistingCluster, Option

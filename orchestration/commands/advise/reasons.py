@@ -5,9 +5,8 @@ These clauses draw on the results of the runs. No answer depends on them.
 
 import math
 from collections.abc import Iterator
+from copy import replace
 from typing import Literal, cast
-
-from msgspec.structs import replace
 
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.evidence import (

@@ -5,8 +5,7 @@ rehearsal itself decides how long a fault lasts.
 """
 
 from collections.abc import Iterator, Sequence
-
-from msgspec.structs import replace
+from copy import replace
 
 from orchestration.commands.advise.summary import RehearsedFault, UnpassedRehearsal
 from orchestration.commands.rehearsal import write_sentences

@@ -1,7 +1,7 @@
 """The page of `quorumeter advise`: the cost and benefit of each k, and which to use."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from orchestration.commands.advise import drills, hidden, memo
 from orchestration.commands.advise.chart import draw_frontier

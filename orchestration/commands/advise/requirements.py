@@ -9,9 +9,8 @@ there is one, unless the sweep was overloaded at that rate or a lower one.
 
 import math
 from collections.abc import Iterator, Mapping
+from copy import replace
 from typing import Final, NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.intervals import compare_with_limit

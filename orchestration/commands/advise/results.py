@@ -2,8 +2,7 @@
 
 import statistics
 from collections.abc import Iterator, Mapping, Sequence
-
-from msgspec.structs import replace
+from copy import replace
 
 from orchestration import shell
 from orchestration.analysis.guarantees import majority_quorum

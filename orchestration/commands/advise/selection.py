@@ -25,14 +25,13 @@ of its `Obstacle`, or refused with an error.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from copy import replace
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cached_property, partial
 from os.path import normpath
 from pathlib import Path
 from typing import Final, NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.commands.advise.history import (
     history_of,

@@ -1,11 +1,10 @@
 """Reads the runs that advice can use, and says on which cluster each was made."""
 
 from collections.abc import Callable, Mapping, Sequence
+from copy import replace
 from itertools import dropwhile
 from pathlib import Path
 from typing import Final, NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.chaos.results import ChaosSummary

@@ -4,10 +4,9 @@ import secrets
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
+from copy import replace
 from dataclasses import dataclass
 from typing import Self
-
-from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.commands.chaos.clients import Clients

@@ -1,11 +1,12 @@
 """Checks the history of one cluster: its faults, its reads, and its final contents."""
 
 from collections.abc import Mapping, Sequence
+from copy import replace
 from itertools import pairwise
 from pathlib import Path
 
 import numpy as np
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from orchestration.analysis.stats import NS_PER_MS
 from orchestration.commands.chaos.campaign import (

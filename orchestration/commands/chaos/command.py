@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import msgspec
@@ -294,7 +294,7 @@ def _run_pilot(campaign: Campaign, plan: ChaosPlan, run: ActiveRun, progress: Pr
     progress.show("choosing the rate")
     choice = choose_rate(pilot.default_rate_per_s, campaign.cpu_share_at)
     campaign.set_rate(choice.rate_per_s)
-    pilot = msgspec.structs.replace(pilot, **choice._asdict())
+    pilot = replace(pilot, **choice._asdict())
     plan = replace(plan, rate_per_s=choice.rate_per_s)
     run.record(
         pilot=pilot, plan=run.manifest["plan"] | plan.as_dict(), forecast_ms=_forecasts_ms(plan)

@@ -1,7 +1,7 @@
 """The report of a chaos run: its page and its other files."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from orchestration.analysis.wait import MS_PER_S

@@ -5,11 +5,11 @@ docs/reference/run-files.md explains each field of the files.
 
 import statistics
 from collections.abc import Iterable, Sequence
+from copy import replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
-from msgspec.structs import replace
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes

@@ -1,7 +1,7 @@
 """Runs ``quorumeter up``, ``node`` and ``down``."""
 
 import sys
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from rich.text import Text

@@ -1,5 +1,6 @@
 """Runs ``quorumeter compare``: compares two runs, and prints what changed."""
 
+from copy import replace
 from pathlib import Path
 
 import msgspec
@@ -122,7 +123,7 @@ def _recompute_if_old(floor: NoiseFloor, path: Path) -> NoiseFloor:
     except UnreadableRunError:
         return floor
     recomputed = noise_floor_of(runs, floor.seed)
-    return msgspec.structs.replace(recomputed, created_at=floor.created_at, machine=floor.machine)
+    return replace(recomputed, created_at=floor.created_at, machine=floor.machine)
 
 
 def _find_noise_floor(folders: tuple[Path, Path]) -> Path | None:

@@ -23,6 +23,7 @@ A comparison also does not pass if that range `Metric.may_be_longer` in NEW.
 
 import math
 from collections.abc import Sequence
+from copy import replace
 from itertools import groupby, pairwise, product
 from typing import Final, Literal, NamedTuple
 
@@ -132,7 +133,7 @@ def judge(base: Sample | None, new: Sample | None, margin: Margin) -> Metric:
     is_new_failure = new.is_failure and not base.is_failure
     verdict = observed = _observe(base.span, new.span, margin)
     # The outages from which NEW recovered do not excuse the one from which it did not.
-    worst = msgspec.structs.replace(new.span, least=new.span.most)
+    worst = replace(new.span, least=new.span.most)
     if is_new_failure and _observe(base.span, worst, margin) == "worse":
         verdict = observed = "worse"
     if observed in {"worse", "better"}:

@@ -1,6 +1,7 @@
 """Compares two drills: their downtime and data loss, side by side."""
 
 from collections.abc import Iterator, Sequence
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -252,9 +253,7 @@ def _draw(metrics: dict[str, Metric], finding: str, caption: Sequence[str]) -> F
         panels = figure.subplots(len(metrics))
         for axes, (name, metric) in zip(panels, metrics.items(), strict=True):
             spans = [metric.base, metric.new]
-            worst = [
-                msgspec.structs.replace(span, least=span.most) if span else None for span in spans
-            ]
+            worst = [replace(span, least=span.most) if span else None for span in spans]
             lengths = [span.extremes[-1].most if span else 0 for span in spans]
             bars = axes.barh([*RUN_COLOURS], lengths, color=[*RUN_COLOURS.values()])
             axes.bar_label(bars, [_text(name, span) for span in worst], padding=4)

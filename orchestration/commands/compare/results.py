@@ -25,10 +25,11 @@ that reason, without having risen, is ``unknown``.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Literal, NamedTuple, cast
+from copy import replace
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast
 
 import msgspec
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from orchestration.analysis.changes import (
     ASSUMED_PERCENT,
@@ -332,7 +333,7 @@ def matched_trials(run: Run, other: Run) -> dict[ConfigurationKey, list[TrialRow
 
     A hidden k is that of the cluster as it is, and so is paired with the other's k in force.
     """
-    changes: dict[str, object] = {}
+    changes: dict[str, Any] = {}
     levels = {key.ack for key in trials_by_configuration(other)}
     if known_ack(run.manifest.ack) is None and len(levels) == 1:
         changes["ack"] = levels.pop()

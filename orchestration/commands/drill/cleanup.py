@@ -13,11 +13,10 @@ import os
 import time
 from collections.abc import Callable, Collection
 from contextlib import closing, suppress
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
-
-import msgspec
 
 from orchestration import shell
 from orchestration.commands.drill import records, table
@@ -153,7 +152,7 @@ def finish(probe: Probe, run: DrillRun, *, is_deferred: bool = False) -> None:
             detail = f"the address leads to a server that has been replaced ({server})"
             raise ProbeError(Symptom.ERROR, detail, is_definite=True)
         check = _settled_check(outcomes, session, roster)
-        run.add(msgspec.structs.replace(check, is_deferred=is_deferred))
+        run.add(replace(check, is_deferred=is_deferred))
         table.call_with_timeout(table.STATEMENT_LIMIT_S, session.drop)
         if tracker.outages and not is_deferred:
             with suppress(ProbeError):  # the setting then remains unknown
@@ -284,7 +283,7 @@ def finish_abandoned(entry: DrillTable, urls: Collection[str], password_file: Pa
         if not _may_connect(entry, urls, password_file):
             print_problem(advice(entry))
             return
-        journal.record_table(msgspec.structs.replace(entry, was_tried=True))
+        journal.record_table(replace(entry, was_tried=True))
         run = run_in(Path(entry.folder), entry.table) if entry.folder else None
         probe = open_probe(entry, password_file if entry.url in urls else None)
         secret = probe.secret

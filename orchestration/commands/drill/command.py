@@ -6,7 +6,7 @@ import shutil
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Final
 
@@ -79,7 +79,7 @@ def drill(
         return print_plan(values, _warning(plan, probe), is_json=output.is_json)
     server = _describe(plan, probe, for_writes=True)
     reader = _open_reader(plan, probe, server) if plan.reader_url else None
-    plan = msgspec.structs.replace(plan, engine=server.engine)
+    plan = replace(plan, engine=server.engine)
     total_bytes = round(plan.rate_per_s * plan.duration_s * probe.bytes_per_write)
     if reason := _on_leader(probe, lambda session: session.why_unsafe(total_bytes)):
         raise ClusterError(f"Cannot measure {probe.url}: {reason}.")
@@ -148,7 +148,7 @@ def _read_original(folder: Path) -> DrillRun:
 
 
 def _finish_again(run: DrillRun, password_file: Path | None, url: str) -> None:
-    plan = msgspec.structs.replace(run.manifest.plan, url=url)
+    plan = replace(run.manifest.plan, url=url)
     is_moved = url != run.manifest.plan.url
     if is_moved and engine_at(url).probe != find(plan.engine).probe:
         raise UsageError(f"This drill ran on {plan.engine}. Pass a URL of the same database.")

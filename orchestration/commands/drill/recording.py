@@ -5,6 +5,7 @@ Nothing here is thread-safe: the lock of `Writers` guards every change.
 
 import itertools
 from collections.abc import Callable
+from copy import replace
 from typing import Final
 
 import msgspec
@@ -131,7 +132,7 @@ class Logins:
 
     def identify(self, server: Server) -> str:
         """Return a server's name in the history."""
-        key = msgspec.structs.replace(server, uptime_s=None)
+        key = replace(server, uptime_s=None)
         if key not in self._names:
             self._names[key] = self._roster.name_of(server)
             self._record(Sighting(self._clock.tick(), self._names[key], server))

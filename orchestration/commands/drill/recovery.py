@@ -14,9 +14,8 @@ visible errors. A response that the locustfile checks with ``catch_response`` is
 """
 
 from collections.abc import Sequence
+from copy import replace
 from typing import Final, Literal
-
-from msgspec.structs import replace
 
 from orchestration.commands.drill.baseline import MIN_GAP_NS
 from orchestration.commands.drill.kinds import Kinds, is_write

@@ -1,7 +1,7 @@
 """The report of a drill."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final, Literal
 
 from orchestration import shell

@@ -4,6 +4,7 @@ import math
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from copy import replace
 from datetime import datetime, timedelta
 from itertools import accumulate, islice, pairwise, takewhile
 from typing import Final, NamedTuple
@@ -183,7 +184,7 @@ def _application_result(
     result = recovery.result()
     if result is None:
         return None
-    return msgspec.structs.replace(result, succeeded=succeeded, failed=failed)
+    return replace(result, succeeded=succeeded, failed=failed)
 
 
 def _outage_result(

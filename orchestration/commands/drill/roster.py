@@ -7,8 +7,7 @@ The roster only grows. One thread at a time may add to it while others read it.
 """
 
 from collections.abc import Iterable
-
-from msgspec.structs import replace
+from copy import replace
 
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.records import NS_PER_S, Sighting

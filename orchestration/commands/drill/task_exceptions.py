@@ -5,9 +5,8 @@ That is one failed request, whether its status was 500 or 200.
 """
 
 from collections.abc import Iterable, Iterator
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S
 from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Line, Response

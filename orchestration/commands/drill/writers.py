@@ -20,10 +20,9 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
+from copy import replace
 from functools import partial
 from typing import Final
-
-import msgspec
 
 from orchestration.commands.drill import table
 from orchestration.commands.drill.hosts import WatchedHost
@@ -370,4 +369,4 @@ class Writers:
             self._pool.note_disruption(now_ns)
         if pending.server == self.tracker.server:
             self._last_ack = attempt
-            self._on_ack(msgspec.structs.replace(attempt, end_ns=now_ns))
+            self._on_ack(replace(attempt, end_ns=now_ns))

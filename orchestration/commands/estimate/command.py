@@ -1,13 +1,12 @@
 """Runs ``quorumeter estimate``: watches a primary that is in use, and changes nothing there."""
 
-import dataclasses
 import math
+from copy import replace
 from importlib import import_module
 from pathlib import Path
 
 import msgspec
 import numpy as np
-from msgspec.structs import replace
 from rich.console import Console
 from rich.text import Text
 
@@ -72,7 +71,7 @@ def run(
     followers = max(len(selection.counted), selection.current.k if selection.current else 0)
     observed = EstimateRun(
         run=ESTIMATE,
-        clusters=(dataclasses.replace(spec, followers=followers),),
+        clusters=(replace(spec, followers=followers),),
         follower_names=selection.counted,
         revealed=state.revealed,
         estimate=estimate,

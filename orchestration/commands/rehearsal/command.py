@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from copy import replace
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, cast
 
 import msgspec
-from msgspec.structs import replace
 from rich.console import Console
 
 from orchestration.commands.drill import cleanup, table

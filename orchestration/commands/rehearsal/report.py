@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Final

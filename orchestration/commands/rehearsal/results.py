@@ -8,10 +8,9 @@ Neither exception applies if the application canceled commits that waited for th
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from copy import replace
 from pathlib import Path
 from typing import Final, Literal
-
-from msgspec.structs import replace
 
 from orchestration.analysis.intervals import Interval, Result, compare_with_limit, worst
 from orchestration.commands.drill import results as drill_results

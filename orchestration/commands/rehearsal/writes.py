@@ -24,10 +24,9 @@ The search of the earlier dump is abandoned when the fault ends.
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import replace
 from itertools import takewhile
 from typing import Final, NamedTuple
-
-from msgspec.structs import replace
 
 from orchestration.commands.drill.kinds import Kinds
 from orchestration.commands.drill.records import NS_PER_S, DrillRun, Round

@@ -3,7 +3,8 @@
 import math
 import random
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import partial
 
 import msgspec

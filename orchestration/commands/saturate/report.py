@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from copy import replace
 from pathlib import Path
 
 import msgspec
@@ -282,7 +283,7 @@ def _stored(run_dir: Path, run: Run) -> dict[int, QuorumResult]:
     def completed(result: QuorumResult) -> QuorumResult:
         above = result.next_point
         why = saturate_results.ended_by(above, run.manifest) if above else ""
-        return msgspec.structs.replace(result, ended_by=why)
+        return replace(result, ended_by=why)
 
     return {result.k: completed(result) for result in results if result.found != "unknown"}
 

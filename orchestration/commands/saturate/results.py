@@ -4,11 +4,11 @@ docs/reference/run-files.md explains the fields.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from copy import replace
 from statistics import median
 from typing import Literal, NamedTuple, cast
 
 import msgspec
-from msgspec.structs import replace
 
 from orchestration.analysis import search
 from orchestration.analysis.guarantees import majority_quorum

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -171,7 +171,7 @@ def _at_most(benchmark: Benchmark, rate_per_s: float, earlier: Pilot | None) -> 
     planned = planned_pilot(benchmark.request, benchmark.scenario)
     if planned is None:
         return benchmark
-    pilot = msgspec.structs.replace(earlier or planned, rate_per_s=rate_per_s)
+    pilot = replace(earlier or planned, rate_per_s=rate_per_s)
     scenario = at_rate(benchmark.scenario, pilot)
     benchmark.run.manifest |= {
         "scenario": scenario.as_dict(),

@@ -1,9 +1,8 @@
 """Which latencies a sweep compares, and whether their difference is the cost of k. Pure."""
 
 from collections.abc import Sequence
+from copy import replace
 from statistics import fmean
-
-from msgspec.structs import replace
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.findings.configurations import (

@@ -5,9 +5,7 @@ block share one replica check. With a YCSB workload, the waits are those after t
 which the records are loaded.
 """
 
-from dataclasses import replace
-
-import msgspec
+from copy import replace
 
 from orchestration.analysis.pilot import Choice, decide
 from orchestration.config.limits import format_quorums
@@ -54,12 +52,10 @@ def _choose_rate(measurement: Measurement, pilot: Pilot) -> None:
     strains = [strain_of(row, added_ms) for row in rows]
     choice = decide(rates_of(scenario, pilot), len(trials), strains)
     if isinstance(choice, Choice):
-        measurement.adopt(scenario, msgspec.structs.replace(pilot, rate_per_s=choice.rate_per_s))
+        measurement.adopt(scenario, replace(pilot, rate_per_s=choice.rate_per_s))
         return
     for trial, row in zip(trials, rows, strict=True):
-        measurement.set_aside(
-            replace(trial, attempt=BURN_IN), msgspec.structs.replace(row, attempt=BURN_IN)
-        )
+        measurement.set_aside(replace(trial, attempt=BURN_IN), replace(row, attempt=BURN_IN))
     measurement.check_leader()
     measurement.progress.say("The rate may be too high, so a pilot chooses it. This takes longer.")
     run_pilot(measurement, pilot)

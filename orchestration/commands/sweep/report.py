@@ -1,7 +1,7 @@
 """The report of a sweep."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from orchestration.commands.sweep import derived, requests, results, stale_keys, tables

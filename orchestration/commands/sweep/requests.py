@@ -2,9 +2,8 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, merge_histograms
 from orchestration.findings.configurations import Configuration, configurations_of, measured_ms

@@ -14,7 +14,7 @@ a follower fails while k is being changed, or while the current k of an existing
 import math
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from itertools import groupby
 from typing import Final
 

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from orchestration.analysis.links import links_per_follower, nearest_first
 from orchestration.analysis.stats import SAMPLES_BEYOND, STATISTICS

@@ -6,7 +6,7 @@ What the page offers follows from the cluster's capabilities.
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from orchestration.analysis.links import Link, leaders_zone, range_of, same_links
 from orchestration.commands.web import parity

@@ -14,6 +14,7 @@ import traceback
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
+from copy import replace
 from functools import partial
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -125,7 +126,7 @@ class Supervisor:
         )
 
     def _update_record(self, **changes: Any) -> None:
-        record = msgspec.structs.replace(self._record, **changes)
+        record = replace(self._record, **changes)
         if record != self._record:
             self._record = record
             self._state.write_json(record)

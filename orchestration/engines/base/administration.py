@@ -17,11 +17,9 @@ code 2 if fewer than k followers are left, or if the old leader of a switchover 
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any
-
-import msgspec
 
 from orchestration.engines.base import failover_wording as wording
 from orchestration.engines.base import faults
@@ -122,7 +120,7 @@ class ClusterAdministration(Administration):
         status = status_of(self._cluster)
         if isinstance(self._cluster, ShowsQuorum) and (shortage := self._shortage()):
             quorum = status.quorum._replace(k=self._cluster.configured_quorum())
-            status, problems = msgspec.structs.replace(status, quorum=quorum), [shortage]
+            status, problems = replace(status, quorum=quorum), [shortage]
         if isinstance(self._cluster, AttachedCluster) and (fallback := self._cluster.fallback()):
             problems.append(fallback)
         followers = count(status.quorum.followers, self._follower_noun)
@@ -156,9 +154,7 @@ class ClusterAdministration(Administration):
         # Only the data of a run is ever read from an existing cluster, and there is none now.
         detail = "only log positions were compared"
         replicas = [
-            msgspec.structs.replace(replica, detail=detail)
-            if replica.status == "match"
-            else replica
+            replace(replica, detail=detail) if replica.status == "match" else replica
             for replica in self._cluster.compare(say).replicas
         ]
         leader = self._leader_noun

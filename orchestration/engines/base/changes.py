@@ -30,11 +30,10 @@ import textwrap
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
+from copy import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import ClassVar
-
-from msgspec.structs import replace
 
 from orchestration.engines.base import journal
 from orchestration.engines.base import released_journal as released

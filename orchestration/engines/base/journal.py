@@ -12,6 +12,7 @@ import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
+from copy import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -185,7 +186,7 @@ def recover() -> list[str]:
             continue
         if entry.reminder:
             messages.append(entry.reminder)
-            _write(path, msgspec.structs.replace(entry, reminder=""))
+            _write(path, replace(entry, reminder=""))
         if entry.settings is not None:
             continue
         if stopped := _stop(entry.nodes):

@@ -9,12 +9,12 @@ import subprocess
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from copy import replace
 from pathlib import Path
 from typing import IO, ClassVar
 from urllib.parse import urlsplit
 
 import psutil
-from msgspec.structs import replace
 
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.delayed_links import DelayedLinks

@@ -162,6 +162,6 @@ def administer(
     spec: ClusterSpec, context: ClusterContext
 ) -> AbstractContextManager[Administration]:
     """Connect to the existing cluster that a spec describes."""
-    connect: Callable[..., AbstractContextManager[Administration]]
-    connect = resolve_name(find(spec.engine).administration)
+    name = find(spec.engine).administration
+    connect: Callable[..., AbstractContextManager[Administration]] = resolve_name(name)
     return connect(spec, context)

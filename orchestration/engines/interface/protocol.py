@@ -78,7 +78,6 @@ class FailoverCluster(Cluster, SetsQuorum, Promotes, InjectsFaults, Protocol):
 
 def for_failovers(cluster: Cluster) -> FailoverCluster:
     """Return the cluster, if it has the capabilities that a failover test needs."""
-    # One at a time: before Python 3.12, a check for FailoverCluster would evaluate `leader_url`.
     if not all(isinstance(cluster, needed) for needed in (SetsQuorum, Promotes, InjectsFaults)):
         raise ClusterError(
             "This engine's cluster cannot fail over. It must implement SetsQuorum, Promotes and "

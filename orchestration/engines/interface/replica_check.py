@@ -20,10 +20,10 @@ import math
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from copy import replace
 from typing import Literal, Protocol, Self, get_args
 
 import msgspec
-from msgspec.structs import replace
 
 from orchestration.engines.interface.capabilities import positions_of
 from orchestration.engines.interface.polling import POLL_S

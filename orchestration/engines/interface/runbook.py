@@ -9,7 +9,8 @@ a failover, and the way out of blocked writes, whatever the engine and the manag
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from importlib import import_module
 
 from orchestration.analysis.guarantees import Layout, guarantees

@@ -5,8 +5,9 @@
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
-from typing import ClassVar, Final, Literal, Self, get_args
+from copy import replace
+from dataclasses import dataclass, field
+from typing import ClassVar, Final, Literal, get_args
 
 import msgspec
 
@@ -133,6 +134,6 @@ class ClusterSpec:
         """The settings as ``--set`` takes them, such as "synchronous_standbys=FIRST"."""
         return tuple(f"{name}={value}" for name, value in self.settings.items())
 
-    def with_followers(self, followers: int) -> Self:
+    def with_followers(self, followers: int) -> ClusterSpec:
         """Return the spec of a cluster with only the first so many followers."""
         return replace(self, followers=followers, links=self.links[: max(followers, 1)])

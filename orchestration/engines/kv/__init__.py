@@ -66,7 +66,7 @@ class BuiltInStore(Engine):
         if spec.place == "local" and spec.ack == "fsync" and not find_spec("rocksdict"):
             raise UsageError(
                 "The built-in store needs the package rocksdict to store data on disk, and it is "
-                "not installed. Install Quorumeter with Python 3.11 to 3.14, where it is included."
+                "not installed. Install Quorumeter with Python 3.14, where it is included."
             )
 
 

@@ -2,10 +2,9 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from copy import replace
 from functools import cached_property
 from typing import Any
-
-from msgspec.structs import replace
 
 from orchestration.engines.interface.administration import (
     Administration,

@@ -7,7 +7,7 @@ The state file is all that commands share.
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from typing import Self
 
 import msgspec

@@ -1,7 +1,8 @@
 """Finds the leader of a cluster of the built-in store, and describes the cluster as it sees it."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from orchestration.engines.interface.context import ClusterContext

@@ -6,10 +6,9 @@ sends its data, and the versions of the keys in that bucket only if all values a
 
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
+from copy import replace
 from functools import cache, partial
 from itertools import zip_longest
-
-from msgspec.structs import replace
 
 from orchestration.engines.interface.replica_check import (
     Parity,

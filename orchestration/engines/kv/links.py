@@ -4,7 +4,7 @@ Links are always those between the first leader and its followers, as in `Cluste
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from orchestration.analysis.links import Link, range_of, same_links
 from orchestration.engines.kv.client import Delays, by_url

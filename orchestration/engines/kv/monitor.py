@@ -2,10 +2,9 @@
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from copy import replace
 from functools import partial
 from typing import Any
-
-from msgspec.structs import replace
 
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.status import ClusterStatus, NodeState, NodeStatus, Quorum

@@ -1,7 +1,8 @@
 """The state file of a background cluster of the built-in store."""
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from copy import replace
+from dataclasses import asdict, dataclass, field
 from typing import Annotated, Literal
 
 import msgspec

@@ -8,13 +8,13 @@ import secrets
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from copy import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlencode, urlsplit
 
 import psutil
-from msgspec.structs import replace
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.cluster import by_location

@@ -17,11 +17,11 @@ import json
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from copy import replace
 from typing import Any, Final
 from urllib.parse import unquote_plus
 
 import pymongo
-from msgspec.structs import replace
 from pymongo import errors
 from pymongo.server_description import ServerDescription
 

@@ -5,11 +5,9 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
 from typing import Final
 from urllib.parse import unquote
-
-import msgspec
 
 from orchestration.engines.interface.address import AddressUse
 from orchestration.engines.interface.engine import (
@@ -54,7 +52,7 @@ class MysqlFamily(Engine):
         if other := other_replication(revealed.settings):
             return HiddenQuorum(owner=other, can_sweep=False)
         hidden = super().hidden_quorum(revealed)
-        return msgspec.structs.replace(hidden, can_sweep=False) if hidden else None
+        return replace(hidden, can_sweep=False) if hidden else None
 
     def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:
         from orchestration.load.contract.mysql import url  # noqa: PLC0415 - on demand

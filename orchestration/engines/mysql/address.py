@@ -19,7 +19,8 @@ import math
 import os
 import re
 from collections.abc import Collection
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
@@ -187,7 +188,7 @@ def _servers(options: Options) -> list[Server]:
 def _login_name() -> str:
     try:
         return getpass.getuser()
-    except KeyError, OSError:  # OSError since Python 3.13
+    except OSError:
         raise ValueError("Your user ID has no name. Name the database's user in the URL") from None
 
 
@@ -198,7 +199,8 @@ def _path(text: str) -> Path:
 def _option_file(explicit: Options) -> Path | None:
     if explicit.option_file is not None:
         return _path(explicit.option_file) if explicit.option_file else None
-    return path if os.path.isfile(path := _path(OPTION_FILE)) else None  # noqa: PTH113 - never raises
+    path = _path(OPTION_FILE)
+    return path if path.is_file() else None
 
 
 def _read_group(path: Path) -> dict[str, str]:

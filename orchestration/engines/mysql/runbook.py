@@ -7,7 +7,7 @@ replication. Once promoted, it stays so until writes pause for a round trip.
 
 import sys
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 
 from orchestration.engines.interface.runbook import (
     Policy,

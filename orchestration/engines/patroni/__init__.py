@@ -1,6 +1,6 @@
 """The engine patroni: PostgreSQL, with Patroni as its failover manager."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from orchestration.engines.etcd import ETCD

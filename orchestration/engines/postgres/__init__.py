@@ -2,9 +2,8 @@
 
 import re
 from collections.abc import Mapping
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from orchestration.engines.interface.address import AddressUse, without_driver
 from orchestration.engines.interface.engine import (

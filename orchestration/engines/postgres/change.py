@@ -1,7 +1,8 @@
 """Compares a policy with what a PostgreSQL primary revealed, whatever manages it; pure."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from orchestration.engines.interface.runbook import Policy, replication_of
 from orchestration.engines.postgres.revealed import Reading

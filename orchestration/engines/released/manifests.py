@@ -5,7 +5,7 @@ contain nothing else, so their spec is derived from them.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any, cast, get_args
 

@@ -14,12 +14,11 @@ import secrets
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from copy import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, ClassVar
 from urllib.parse import urlsplit
-
-from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster, Replica

@@ -49,7 +49,7 @@ class TaskRuns(msgspec.Struct):
         return max(self.squares.get(name, 0) / self.runs - self.mean(name) ** 2, 0.0)
 
 
-type Mix = dict[str, TaskRuns]
+Mix = dict[str, TaskRuns]
 """By user class and task, such as "Customer.browse"."""
 
 

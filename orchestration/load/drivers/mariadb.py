@@ -6,7 +6,7 @@ counts such commits (`orchestration.engines.mysql.queries`).
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any
 

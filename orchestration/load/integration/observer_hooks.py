@@ -5,13 +5,12 @@
 import gc
 import os
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import gevent
-import msgspec
 from locust import User
 from locust.clients import HttpSession
 from locust.contrib.fasthttp import FastHttpSession
@@ -280,7 +279,7 @@ class ObserverHooks:
         if self._users is None:
             return None
         behavior = self._users.behavior()
-        return msgspec.structs.replace(behavior, has_ignored_leader=self._contact.is_missing)
+        return replace(behavior, has_ignored_leader=self._contact.is_missing)
 
     def _on_test_stopping(self, **_: object) -> None:
         self._coordinator.collect()

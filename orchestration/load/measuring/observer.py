@@ -9,7 +9,7 @@ import math
 import re
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import replace
+from copy import replace
 from functools import cache, lru_cache, wraps
 from statistics import median_low
 from typing import TYPE_CHECKING, Any

@@ -1,6 +1,6 @@
 """Records the requests of an ordinary locustfile whose tasks come from a `TaskSchedule`."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Any, Final
 
 from orchestration.load.contract.behavior import is_overload_error

@@ -11,7 +11,8 @@ The rules are those of ext4 (``data=ordered``) and XFS:
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 from typing import Any

@@ -9,10 +9,10 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from copy import replace
 from urllib.parse import urlsplit
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.config.target import parse_probe_address
 from orchestration.engines.interface.probe import (

@@ -2,12 +2,12 @@
 
 import gc
 import tracemalloc
+from copy import replace
 
 import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from kv_app.core.delays import DelayModel
 from kv_app.core.log import (

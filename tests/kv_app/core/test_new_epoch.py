@@ -1,8 +1,8 @@
 """Whether the nodes that were sealed surely hold all that was acknowledged."""
 
+from copy import replace
 from itertools import chain, combinations
 
-import msgspec
 import pytest
 
 from kv_app.core.calls import Sealed
@@ -91,7 +91,7 @@ def test_founder_without_its_base_is_a_voter_with_an_empty_log_until_it_loses_it
     The leader may be lost in the moment in which the cluster is made.
     """
     founders = {f"http://n{index}": f"life {index}" for index in (1, 2, 3)}
-    base = msgspec.structs.replace(base_of(4, 3), founders=founders)
+    base = replace(base_of(4, 3), founders=founders)
     some = answers(base, (1,)) | {f"http://n{index}": sealed(index, None) for index in (2, 3)}
     verdict = check_seal_quorum(members(4), some)
     assert set(verdict.voters) == {"http://n1", "http://n2", "http://n3"}

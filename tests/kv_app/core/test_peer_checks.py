@@ -1,5 +1,6 @@
 """What other nodes answer to who wants to lead: nothing of it is believed that cannot be."""
 
+from copy import replace
 from typing import Any
 
 import msgspec
@@ -82,7 +83,7 @@ HOSTILE = ["x\n2026-01-01 CRITICAL forged", "\x1b[2J", "\x9b2J", "a\u202eb", "\u
 def test_hello_whose_texts_could_forge_lines_of_the_log_is_no_message(field, text):
     """They are logged, and handed on to clients."""
     text = f"http://{text * 5}:1" if field == "leader_url" else text
-    wrong: Hello = msgspec.structs.replace(hello(), **{field: text})
+    wrong: Hello = replace(hello(), **{field: text})
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(encode(wrong), type=LeaderMessage)
 
@@ -93,7 +94,7 @@ def test_hello_whose_texts_could_forge_lines_of_the_log_is_no_message(field, tex
 )
 def test_hello_with_a_url_that_is_none_is_no_message(url):
     """Clients are sent there."""
-    wrong = msgspec.structs.replace(hello(), leader_url=url)
+    wrong = replace(hello(), leader_url=url)
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(encode(wrong), type=LeaderMessage)
 
@@ -104,7 +105,7 @@ def test_hello_with_a_url_that_is_none_is_no_message(url):
 def test_url_that_a_setting_may_have_is_taken_from_a_leader_too(url):
     """Any setting that a node accepts at startup must be valid in messages to its peers."""
     assert base_url(url) == url
-    sent = msgspec.structs.replace(hello(), leader_url=url)
+    sent = replace(hello(), leader_url=url)
     assert msgspec.msgpack.decode(encode(sent), type=LeaderMessage) == sent
 
 
@@ -152,10 +153,10 @@ WRONG_SEALED: list[dict[str, Any]] = [
     {"config": Config((), 0, 0, 0)},
     {"config": Config((*MEMBERS, Member("x", "file:///etc")), 1, 1, 1)},
     {"config": Config(tuple(Member("x", url_of(n)) for n in range(66)), 1, 1, 1)},
-    {"base": msgspec.structs.replace(BASE, forced=2)},
-    {"base": msgspec.structs.replace(BASE, position=1 << 63)},
-    {"base": msgspec.structs.replace(BASE, leader_id="")},
-    {"base": msgspec.structs.replace(BASE, founders={url_of(n): "x" for n in range(65)})},
+    {"base": replace(BASE, forced=2)},
+    {"base": replace(BASE, position=1 << 63)},
+    {"base": replace(BASE, leader_id="")},
+    {"base": replace(BASE, founders={url_of(n): "x" for n in range(65)})},
 ]
 WRONG_PROBED: list[dict[str, Any]] = [
     {"contiguous": 7},
@@ -165,7 +166,7 @@ WRONG_PROBED: list[dict[str, Any]] = [
     {"cluster_id": "", "base": None},
     {"holes": -1},
     {"leader_url": "javascript:alert(1)"},
-    {"base": msgspec.structs.replace(BASE, epoch=2)},
+    {"base": replace(BASE, epoch=2)},
     {"config": Config(MEMBERS, 1, 1, 3)},
 ]
 
@@ -181,7 +182,7 @@ def test_answer_that_cannot_be_is_refused(answer, change):
     """By its types, or by what its fields say together; as it is, it is taken."""
     check_answer(arrived(answer))
     with pytest.raises((msgspec.ValidationError, ProtocolViolationError)):
-        check_answer(arrived(msgspec.structs.replace(answer, **change)))
+        check_answer(arrived(replace(answer, **change)))
 
 
 def arrived(answer):
@@ -237,7 +238,7 @@ def lying(kind, change):
 
 
 def replaced(**fields):
-    return lambda answer: msgspec.structs.replace(answer, **fields)
+    return lambda answer: replace(answer, **fields)
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """How a node comes to lead: how long it waits for others to hold its base."""
 
 import asyncio
-import dataclasses
+from copy import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -276,7 +276,7 @@ def test_leader_that_lost_its_data_says_whom_its_cluster_has_beside_it(
     async def check():
         node = Node(Settings(role=Role.FOLLOWER, node_id=OWN_URL, advertise_url=OWN_URL))
         node.start()
-        node.settings = dataclasses.replace(node.settings, role=role, follower_urls=others)
+        node.settings = replace(node.settings, role=role, follower_urls=others)
         node.start_leading(promotion_of(node, urls))
         await node.stop()
 

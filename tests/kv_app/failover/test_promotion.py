@@ -1,8 +1,8 @@
 """One attempt to begin an epoch: whom it asks, in which order, and when it ends in vain."""
 
 import asyncio
-import dataclasses
 import secrets
+from copy import replace
 
 import msgspec
 import pytest
@@ -186,7 +186,7 @@ async def test_position_that_nobody_holds_becomes_a_no_op_of_the_new_epoch():
 def advertise(member, url):
     """Tells a member's node that others reach it elsewhere than they do."""
     settings = member.replica.settings
-    member.replica.settings = dataclasses.replace(settings, advertise_url=url)
+    member.replica.settings = replace(settings, advertise_url=url)
 
 
 async def test_node_that_advertises_the_old_leaders_url_still_seals_the_old_leader():
@@ -204,8 +204,8 @@ def without_names(members):
     for member in members:
         record = base_of(1, len(members))
         some = tuple(Member("", member.url) for member in record.config.members)
-        config = msgspec.structs.replace(record.config, members=some)
-        member.begin(msgspec.structs.replace(record, config=config))
+        config = replace(record.config, members=some)
+        member.begin(replace(record, config=config))
 
 
 async def test_node_whose_url_is_another_ones_leads_nothing_before_it_has_its_own():

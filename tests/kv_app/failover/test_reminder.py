@@ -1,9 +1,9 @@
 """How a leader that lost its data learns that it was the leader, and who acts on that."""
 
 import asyncio
+from copy import replace
 from typing import Any, cast
 
-import msgspec
 import pytest
 
 from kv_app.core.calls import RemindLeader
@@ -27,7 +27,7 @@ class FakeOwner:
     def __init__(self, *, is_leaderless, is_voter=True):
         self.is_leaderless = is_leaderless
         self.replica = make_replica(Settings(node_id="n0"))
-        record = msgspec.structs.replace(base(2), leader_id="n2", config=Config(MEMBERS, 1, 1, 1))
+        record = replace(base(2), leader_id="n2", config=Config(MEMBERS, 1, 1, 1))
         self.replica.save(cluster_id="c1", base=record if is_voter else None)
 
 

@@ -1,10 +1,10 @@
 """Nodes that end and start again: what they hold, who counts, and what a leader may do then."""
 
 import logging
+from copy import replace
 from typing import Any
 
 import pytest
-from msgspec import structs
 
 from kv_app.core.membership import Member, Promise, Role
 from kv_app.core.messages import Base, Change, Operation, Version, Welcome
@@ -376,7 +376,7 @@ def test_leader_that_lost_its_data_and_ended_as_a_learner_waits_and_leads_again(
         settings = Settings(node_id=node_id, role=role, data_dir=folder / node_id)
         with opened(folder / node_id, role, node_id) as storage:
             promise = Promise(3, "another", "a")
-            storage.save(structs.replace(storage.hard_state, cluster_id="c1", promise=promise))
+            storage.save(replace(storage.hard_state, cluster_id="c1", promise=promise))
         node = Node(settings)
         node.start()
         assert node.leader is None

@@ -1,5 +1,6 @@
 """A state as a stream of messages: whole, damaged, out of order, broken off, and beside writes."""
 
+from copy import replace
 from itertools import count
 from unittest.mock import Mock, call
 
@@ -140,13 +141,13 @@ def damage(messages, how):
             some = {
                 key: Version("wrong", version.epoch, version.seq) for key, version in some.items()
             }
-            other = msgspec.structs.replace(chunk, versions=msgspec.Raw(encode(some)))
+            other = replace(chunk, versions=msgspec.Raw(encode(some)))
         case "other bucket":
-            other = msgspec.structs.replace(chunk, bucket=chunk.bucket + 1)
+            other = replace(chunk, bucket=chunk.bucket + 1)
         case "other end":
-            other = msgspec.structs.replace(chunk, ends_bucket=not chunk.ends_bucket)
+            other = replace(chunk, ends_bucket=not chunk.ends_bucket)
         case _:
-            other = msgspec.structs.replace(chunk, digest=bytes(16))
+            other = replace(chunk, digest=bytes(16))
     return [*messages[:index], other, *messages[index + 1 :]]
 
 

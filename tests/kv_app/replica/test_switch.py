@@ -1,8 +1,8 @@
 """A voter's way to the base of a new epoch: in one step, whenever its machine loses power."""
 
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 
 from kv_app.core.membership import HardState, Promise, Role
@@ -214,7 +214,7 @@ def test_after_force_what_was_settled_is_kept_aside_too(monkeypatch, forced):
     replica = in_memory(6, *entries, log_entries=2)
     assert [entry.seq for entry in replica.log.above(0)] == [5, 6]
     staged = snapshot(replica, 3, k1=Version("v1", 1, 1), k9=Version("v9", 2, 3))
-    record = msgspec.structs.replace(base(2, 2), forced=forced)
+    record = replace(base(2, 2), forced=forced)
     quarantined = quarantined_by(monkeypatch, replica, staged, record)
     lost = [(1, seq, f"k{seq}", "v") for seq in range(2, 7)]
     assert quarantined == (lost if forced else [])

@@ -1,6 +1,7 @@
 """Whose hello a whole node follows, and what the hello may look like."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from kv_app.core.membership import Role
@@ -29,7 +30,7 @@ async def test_leader_without_data_follows_one_of_the_nodes_that_it_was_told_of(
 async def test_leader_without_data_is_not_captured_by_the_leader_of_another_cluster():
     """A cluster of which it knows no member is not its own, whatever it says of itself."""
     node = await forming_node()
-    stranger: Hello = msgspec.structs.replace(hello("c1"), leader_url="http://stranger:1")
+    stranger: Hello = replace(hello("c1"), leader_url="http://stranger:1")
     with pytest.raises(ChannelError, match="not in its FOLLOWER_URLS"):
         node.accept(stranger)
     assert node.leader is not None

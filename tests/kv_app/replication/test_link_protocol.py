@@ -1,6 +1,7 @@
 """Followers that break the protocol, or do not follow: nothing that they say counts."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from kv_app.core.log import HeldPositions
@@ -48,7 +49,7 @@ async def check_broken(make_network, say, code, part, *, silent=False):
 
 def replaced(**fields):
     """Returns the welcome of an empty follower with some fields changed."""
-    return msgspec.structs.replace(welcome(), **fields)
+    return replace(welcome(), **fields)
 
 
 @pytest.mark.parametrize(

@@ -232,10 +232,6 @@ class WindowsClock:
         self.now_ns += 10_000  # what the loop itself takes
         return []
 
-    def monotonic_s(self):
-        """The loop's time: up to Python 3.12 it moves with the long ticks only."""
-        return self.now_ns // self.TICK_NS * self.TICK_NS / 1e9
-
 
 def test_delays_are_right_on_average_where_waits_end_with_a_tick(monkeypatch):
     """On Windows they would be late by 8 ms, which reports would take for the store's own time."""
@@ -249,8 +245,7 @@ def test_delays_are_right_on_average_where_waits_end_with_a_tick(monkeypatch):
 
     async def check():
         loop = asyncio.get_running_loop()
-        monkeypatch.setattr(loop, "time", clock.monotonic_s)
-        monkeypatch.setattr(loop, "_clock_resolution", clock.TICK_NS / 1e9)
+        monkeypatch.setattr(loop, "time", lambda: clock.now_ns / 1e9)
         monkeypatch.setattr(loop._selector, "select", clock.select)
         receiver = Receiver(lambda: clock.now_ns)
         for item in range(1, 501):

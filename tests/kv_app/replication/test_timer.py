@@ -200,17 +200,17 @@ def test_make_timer_without_descriptors_falls_back(monkeypatch):
 
 
 class ImitatedLoop(asyncio.BaseEventLoop):
-    """asyncio's own timers, with another system's clock and waits. No real time passes."""
+    """asyncio's own timers, with another system's waits. No real time passes."""
 
-    def __init__(self, tick_s, overshoot, messages_per_s):
+    def __init__(self, overshoot, messages_per_s):
         super().__init__()
-        self._clock_resolution, self._overshoot = tick_s, overshoot
+        self._overshoot = overshoot
         self._messages_per_s, self._random = messages_per_s, random.Random(1)
         self._selector = self
         self.now_s = 1.0
 
     def time(self):
-        return self.now_s // self._clock_resolution * self._clock_resolution
+        return self.now_s
 
     def select(self, timeout_s):
         wait_s = math.ceil(timeout_s * 1_000) / 1_000 * (1 + self._overshoot)
@@ -220,11 +220,9 @@ class ImitatedLoop(asyncio.BaseEventLoop):
         pass
 
 
-@pytest.mark.parametrize(
-    ("tick_s", "overshoot"), [(0.015625, 0.0), (1e-9, 0.25)], ids=["Windows", "macOS"]
-)
-def test_loop_timer_is_on_time_on_imitated_systems(tick_s, overshoot, monkeypatch):
-    loop = ImitatedLoop(tick_s, overshoot, messages_per_s=30)
+@pytest.mark.parametrize("overshoot", [0.0, 0.25], ids=["Windows", "macOS"])
+def test_loop_timer_is_on_time_on_imitated_systems(overshoot, monkeypatch):
+    loop = ImitatedLoop(overshoot, messages_per_s=30)
     clock = SimpleNamespace(perf_counter_ns=lambda: round(loop.now_s * 1e9))
     monkeypatch.setattr(timer_module, "time", clock)
     timer, errors_ns = LoopTimer(loop, loop.stop), []

@@ -1,8 +1,8 @@
 """A follower: whom it follows, what it takes and acknowledges, and when it counts."""
 
+from copy import replace
 from unittest.mock import ANY
 
-import msgspec
 import pytest
 
 from kv_app.core.bootstrap import Condition
@@ -264,11 +264,11 @@ async def test_second_channel_of_the_same_leader_replaces_the_first():
         ),
         (hello(epoch=4), "epoch 4 has ended"),
         (
-            msgspec.structs.replace(hello(epoch=5), attempt="second"),
+            replace(hello(epoch=5), attempt="second"),
             ("epoch 5 to another promotion attempt"),
         ),
         (
-            msgspec.structs.replace(hello(epoch=5), leader_id="n2"),
+            replace(hello(epoch=5), leader_id="n2"),
             ("epoch 5 to another promotion attempt"),
         ),
     ],
@@ -443,8 +443,8 @@ async def test_follower_keeps_no_more_entries_than_its_log_may_hold():
 @pytest.mark.parametrize(
     "wrong",
     [
-        msgspec.structs.replace(base(), config=Config(base().config.members, 2, 1, 1)),
-        msgspec.structs.replace(base(), config=Config(base().config.members[:1] * 2, 0, 0, 0)),
+        replace(base(), config=Config(base().config.members, 2, 1, 1)),
+        replace(base(), config=Config(base().config.members[:1] * 2, 0, 0, 0)),
         base(epoch=1, forced=2),
     ],
     ids=["more must confirm than there are", "one node twice", "forced by a later epoch"],

@@ -1,10 +1,10 @@
 """A follower with a disk: what it acknowledges is durable, and what a failure does."""
 
 import asyncio
+from copy import replace
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from kv_app.core.messages import (
     CLOSE_NORMAL,

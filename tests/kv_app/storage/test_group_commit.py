@@ -3,9 +3,9 @@
 import asyncio
 import threading
 import time
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -53,7 +53,7 @@ class SpyStorage:
         self._note("checkpoint", upto, stable, entries)
         before = self.hard_state.checkpointed[1]
         reached = min(upto[1], self.hard_state.checkpointed[1] + self.fold_at_once)
-        self.hard_state = msgspec.structs.replace(self.hard_state, checkpointed=(upto[0], reached))
+        self.hard_state = replace(self.hard_state, checkpointed=(upto[0], reached))
         return reached - before
 
     def forget_remembered(self, below):

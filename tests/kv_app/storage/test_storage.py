@@ -1,8 +1,8 @@
 """What a node's disk keeps, and what it refuses to open."""
 
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 
 from kv_app.core.membership import FORMAT, BaseRecord, Config, HardState, Member, Promise, Role
@@ -52,7 +52,7 @@ def test_record_of_a_node_comes_back_as_it_was_saved(folder):
     """Promise, base, members, k and floor: all that later epochs rest on."""
     config = Config((Member("a", "http://a:1"), Member("", "http://b:1")), 1, 1, 2)
     with opened(folder) as storage:
-        saved = msgspec.structs.replace(
+        saved = replace(
             storage.hard_state,
             cluster_id="c",
             promise=Promise(3, "a", "attempt"),
@@ -114,7 +114,7 @@ def test_disk_that_is_in_use_is_refused_and_left_alone(folder):
 def test_disk_of_another_format_is_refused_with_both(folder):
     """A version that would misread it says so, and does not lock it."""
     with opened(folder) as storage:
-        storage.save(msgspec.structs.replace(storage.hard_state, format=FORMAT + 1))
+        storage.save(replace(storage.hard_state, format=FORMAT + 1))
     for _ in range(2):
         assert f"format {FORMAT + 1}, but this version reads format {FORMAT}" in refusal(folder)
 
@@ -229,7 +229,7 @@ def test_checkpoint_in_the_making_is_given_up_when_what_it_was_made_of_is_replac
         else:
             storage.stage_begin()
             storage.stage([("k1", Version("old", 1, 1)), ("k2", Version("old", 1, 2))])
-            reached = msgspec.structs.replace(storage.hard_state, checkpointed=(1, 2))
+            reached = replace(storage.hard_state, checkpointed=(1, 2))
             storage.switch(reached, [(2, 3, encode(new))])
         storage.checkpoint((2, 3), (2, 3), MANY)
         assert storage.hard_state.checkpointed == (2, 3)

@@ -9,10 +9,10 @@ import shutil
 import subprocess
 import sys
 import threading
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from kv_app.core.membership import Role
@@ -111,7 +111,7 @@ def write_sample(folder):
         return put(seq, value_of(seq), key=f"k{seq % 12}", idempotency_key=key)
 
     storage = open_storage(folder / "live", NODE_ID, Role.FOLLOWER)
-    storage.save(msgspec.structs.replace(storage.hard_state, cluster_id="c"))
+    storage.save(replace(storage.hard_state, cluster_id="c"))
     append(storage, *(entry(seq) for seq in range(1, IN_FILES + 1)))
     storage.checkpoint((1, FOLDED), (1, FOLDED), IN_FILES)
     flush(storage)

@@ -1,9 +1,9 @@
 """A node's disk, after any use and any crash of the process, against a slow obvious model."""
 
 import contextlib
+from copy import replace
 from dataclasses import dataclass, field
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -179,7 +179,7 @@ class Pair:
         self.fill()
         self.epoch += 1
         base = BaseRecord(self.epoch, "leader", "life", Config((), 0, 0, 0), 2)
-        hard_state = msgspec.structs.replace(
+        hard_state = replace(
             self.storage.hard_state, promise=Promise(self.epoch, "leader"), base=base
         )
         self.storage.save(hard_state)

@@ -2,7 +2,8 @@
 
 import json
 import re
-from dataclasses import fields, replace
+from copy import replace
+from dataclasses import fields
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -132,7 +133,7 @@ def cluster_with(source, values):
     if source is Link:
         return replace(CLUSTER, links=(replace(LINK, **values),))
     if source in {Local, Attached}:
-        location = msgspec.structs.replace(EXISTING if source is Attached else Local(), **values)
+        location = replace(EXISTING if source is Attached else Local(), **values)
         return replace(CLUSTER, location=location)
     return replace(CLUSTER, **values) if source is ClusterSpec else CLUSTER
 

@@ -8,12 +8,12 @@
 
 import re
 import zipfile
+from copy import replace
 from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration.commands.advise.decision import Cause, decide
 from orchestration.commands.advise.headline import WHY_INCONCLUSIVE, headline

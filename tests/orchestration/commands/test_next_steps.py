@@ -8,12 +8,12 @@ import os
 import re
 import shlex
 import shutil
+from copy import replace
 from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.cli.main import run as run_command

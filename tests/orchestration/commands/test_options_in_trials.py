@@ -9,7 +9,7 @@ import os
 import shlex
 from collections import Counter
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

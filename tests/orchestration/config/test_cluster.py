@@ -1,6 +1,6 @@
 """From the cluster options of any command to a `ClusterSpec`."""
 
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 import pytest

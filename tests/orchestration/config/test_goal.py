@@ -1,7 +1,7 @@
 """The goal of a saturation run: which SLOs are accepted, and which are refused."""
 
 import math
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import msgspec

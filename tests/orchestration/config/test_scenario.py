@@ -3,7 +3,7 @@
 import itertools
 import json
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 
 import pytest

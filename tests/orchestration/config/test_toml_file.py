@@ -1,7 +1,7 @@
 """Scenario files: how they are read, and how errors are located."""
 
 import tomllib
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

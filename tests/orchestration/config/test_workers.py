@@ -1,6 +1,6 @@
 """Which workers a sweep has, and where it awaits them."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

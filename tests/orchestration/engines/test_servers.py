@@ -8,7 +8,7 @@ import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from typing import NamedTuple
 from urllib.parse import urlencode, urlsplit
 

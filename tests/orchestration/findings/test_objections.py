@@ -1,5 +1,7 @@
 """A limit does not pass against a growing backlog, or a stall that the latencies leave out."""
 
+from copy import replace
+
 import msgspec
 import numpy as np
 import pytest
@@ -83,9 +85,7 @@ def test_stalls_count_for_a_request_that_few_users_were_waiting_for():
     rows = closed_loop(20, 300, 3)
     quick = simulated.histogram_of([20] * 100).encode()
     read = OperationRow(ok=100, histograms={"response": quick, "service": quick})
-    rows = [
-        msgspec.structs.replace(row, operations=row.operations | {"read": read}) for row in rows
-    ]
+    rows = [replace(row, operations=row.operations | {"read": read}) for row in rows]
     assert finding(result_of("p95 of read < 100ms", rows)) == "stall at k=1"
 
 
@@ -117,17 +117,17 @@ def test_users_who_ignored_the_leader_pass_no_limit(text):
     rows = run_of(Story("tasks")).rows
     assert result_of(f"{text} at k=1", rows).status == "passed"
     behavior = Behavior(has_ignored_leader=True)
-    rows = [msgspec.structs.replace(row, behavior=behavior) for row in rows]
+    rows = [replace(row, behavior=behavior) for row in rows]
     assert finding(result_of(f"{text} at k=1", rows)) == "no load on the cluster at k=1"
 
 
 def test_lucky_arrivals_do_not_pass_the_planned_rate_against_a_backlog():
     rows = run_of(Story("tasks", at_k1="backlog")).rows
-    rows = [msgspec.structs.replace(row, achieved_rate=101.0) for row in rows]
+    rows = [replace(row, achieved_rate=101.0) for row in rows]
     assert finding(result_of("rate>=100/s at k=1", rows)) == "growing backlog at k=1"
 
 
 def test_load_that_was_delivered_in_bursts_is_sustained():
     first, *others = (row for row in run_of(Story("tasks")).rows if row.k)
-    late = msgspec.structs.replace(first, status="generator-bound", reason_code="send_lag")
+    late = replace(first, status="generator-bound", reason_code="send_lag")
     assert kept_up([late, *others]) == "yes"

@@ -1,11 +1,11 @@
 """Parsing, rejection and evaluation of thresholds."""
 
 from contextlib import suppress
+from copy import replace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration.commands.sweep.results import summarise
 from orchestration.config import thresholds

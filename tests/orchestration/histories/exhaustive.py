@@ -5,10 +5,9 @@ This shares no logic with the checkers, and reads only the stored fields of oper
 
 from collections import defaultdict
 from collections.abc import Sequence
+from copy import replace
 from functools import cache
 from typing import Any
-
-from msgspec.structs import replace
 
 from orchestration.histories.operation import Kind, Operation
 

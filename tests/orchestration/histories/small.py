@@ -1,10 +1,10 @@
 """Builders and strategies for histories."""
 
 from collections.abc import Sequence
+from copy import replace
 from random import Random
 from typing import Any
 
-import msgspec
 from hypothesis import strategies as st
 
 from orchestration.histories.operation import Kind, Operation, Outcome, Value
@@ -63,7 +63,7 @@ def texts(draw: st.DrawFn, most: int = 6) -> list[Operation]:
         value = draw(values[op.kind]) if has_value else op.value
         expected = draw(seen) if op.kind is Kind.CAS else None
         changes = {"value": value, "expected": expected, "process": process}
-        history.append(msgspec.structs.replace(op, **changes))
+        history.append(replace(op, **changes))
     return history
 
 

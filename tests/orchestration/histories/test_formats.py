@@ -2,6 +2,7 @@
 
 import gzip
 import re
+from copy import replace
 from itertools import permutations
 
 import msgspec
@@ -47,7 +48,7 @@ def any_history(draw):
             "value": None if op.value is None else draw(text),
             "node": draw(st.none() | st.text()),
         }
-        history.append(msgspec.structs.replace(op, **changes))
+        history.append(replace(op, **changes))
         free_at[client] = start if end is None else end
         if end is None:
             numbers[client] = 3 + index

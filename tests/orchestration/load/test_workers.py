@@ -1,13 +1,13 @@
 """Load from workers: separate processes, on this machine or others, that share a trial."""
 
 import contextlib
-import dataclasses
 import os
 import re
 import signal
 import socket
 import subprocess
 import sys
+from copy import replace
 
 import psutil
 import pytest
@@ -158,7 +158,7 @@ def test_a_worker_that_cannot_start_says_why(leader_url, tmp_path, three):
     (tmp_path / "own").mkdir()
     (tmp_path / "own" / "client.py").write_text("from orchestration.load.drivers.kv import CLIENT")
     paths = os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])
-    trial = dataclasses.replace(
+    trial = replace(
         trial_of(leader_url, tmp_path / "trial", three, 3),
         engine="own.client",
         environment={"PYTHONPATH": paths},

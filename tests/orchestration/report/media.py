@@ -1,7 +1,7 @@
 """What each medium shows of a document, as text."""
 
 import io
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from rich.console import Console

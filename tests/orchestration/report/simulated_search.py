@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 
@@ -71,7 +71,7 @@ def goal(
         confirm=3,
         start_per_s=start_per_s,
     )
-    return msgspec.structs.replace(made, quorums=tuple(ks))
+    return replace(made, quorums=tuple(ks))
 
 
 class Simulated:
@@ -109,7 +109,7 @@ def rows(search_goal: Goal, stores: Mapping[int, Store]) -> list[dict[str, Any]]
     """The rows that a run writes; a k without a store was not begun."""
     measurement = Simulated(stores)
     begun = tuple(k for k in search_goal.quorums if k in stores)
-    search(msgspec.structs.replace(search_goal, quorums=begun), measurement)
+    search(replace(search_goal, quorums=begun), measurement)
     return measurement.rows
 
 

@@ -1,12 +1,11 @@
 """``junit.xml`` as the CI systems' schemas want it, written here as checks of structure."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace as replace_fields
 
 from orchestration.analysis.links import Link, same_links
 from orchestration.commands.chaos import report as chaos_report
@@ -195,7 +194,7 @@ def test_hostile_rows_become_a_document_that_parses(render):
 def chaos_settings(**options):
     plan = make_plan(chaos_request(**options), fresh_seed=1)
     run = run_with_losses(1)
-    run.manifest = replace_fields(run.manifest, plan=plan, started_at="2025-06-01T12:00:00Z")
+    run.manifest = replace(run.manifest, plan=plan, started_at="2025-06-01T12:00:00Z")
     return settings_of(parse(chaos_report.files(run, summarise_chaos(run))["junit.xml"]))
 
 

@@ -1,6 +1,6 @@
 """Labels, zones and folder names stay text in every block and every medium."""
 
-from dataclasses import replace
+from copy import replace
 from xml.etree import ElementTree as ET
 
 import pytest

@@ -5,9 +5,7 @@ Its argument names the case. Each trial at k has a mean latency of 10 k + 1 ms.
 
 import sys
 from contextlib import suppress
-from dataclasses import replace
-
-from msgspec import structs
+from copy import replace
 
 from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.runner.progress import make_progress
@@ -37,7 +35,7 @@ def row_of(trial, **fields):
         samples=1_000,
         response_ms=latency,
     )
-    return structs.replace(row, **fields)
+    return replace(row, **fields)
 
 
 def main(case):

@@ -1,7 +1,7 @@
 """A sweep of simulated users on a simulated clock, whose true duration is therefore known."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

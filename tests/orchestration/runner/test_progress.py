@@ -1,11 +1,9 @@
 """Progress output during a sweep, on a terminal and in logs."""
 
 import io
-from dataclasses import replace
+from copy import replace
 
-import msgspec
 import pytest
-from msgspec import structs
 from rich.console import Console
 
 from orchestration.config.scenario import BURN_IN, PlannedTrial
@@ -72,9 +70,7 @@ def test_lines_have_one_for_each_trial():
 def test_a_trial_that_is_not_ok_says_why():
     """The status and its reason end the line."""
     out, text = console()
-    Progress(out).trial_ended(
-        CELL, structs.replace(ROW, status="invalid", reason="no request succeeded")
-    )
+    Progress(out).trial_ended(CELL, replace(ROW, status="invalid", reason="no request succeeded"))
     assert text.getvalue().endswith("invalid: no request succeeded\n")
 
 
@@ -83,7 +79,7 @@ def test_a_long_line_breaks_between_words_on_a_terminal_alone(*, is_terminal):
     """A log keeps one line for each trial."""
     out, text = console(is_terminal=is_terminal)
     reason = "too many requests were in flight, so the load generator dropped 24 of 1,000"
-    Progress(out).trial_ended(CELL, structs.replace(ROW, status="saturated", reason=reason))
+    Progress(out).trial_ended(CELL, replace(ROW, status="saturated", reason=reason))
     lines = text.getvalue().splitlines()
     assert (len(lines) > 1) is is_terminal
     assert " ".join(" ".join(lines).split()).endswith(f"saturated: {reason}")
@@ -94,7 +90,7 @@ def test_a_trial_that_does_not_count_says_so():
     out, text = console()
     progress = Progress(out)
     progress.trial_set_aside(replace(CELL, attempt=BURN_IN), ROW)
-    progress.trial_set_aside(CELL, structs.replace(ROW, status="generator-bound", reason="late"))
+    progress.trial_set_aside(CELL, replace(ROW, status="generator-bound", reason="late"))
     burn_in, again = text.getvalue().splitlines()
     assert burn_in.startswith("[not counted] k=3, warm-up trial  99.8/s")
     assert again.startswith("[will be repeated] k=3, trial 1")
@@ -197,5 +193,5 @@ def test_the_bar_shows_the_time_remaining():
 
 
 def test_line_of_a_trial_names_a_stall_and_no_percentile_of_too_few_requests():
-    line = describe_trial(CELL, msgspec.structs.replace(ROW, samples=240, stall_ms=1_100.0))
+    line = describe_trial(CELL, replace(ROW, samples=240, stall_ms=1_100.0))
     assert "p50 50.0 ms  max 1,200 ms  stalled for 1.10 s" in line

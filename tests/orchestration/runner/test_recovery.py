@@ -1,6 +1,6 @@
 """Only an overload is waited out, whichever status the trial has."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import Mock
 
 import pytest

@@ -2,7 +2,7 @@
 
 import json
 import sys
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from typing import NamedTuple
 

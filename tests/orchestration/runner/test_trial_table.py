@@ -3,7 +3,7 @@
 import io
 import re
 import signal
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from rich.console import Console

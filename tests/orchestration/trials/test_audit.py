@@ -1,6 +1,6 @@
 """The status of a trial, which says whether its results are valid."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import given

@@ -1,10 +1,9 @@
 """How well the audit estimates the effect of CPU contention on response times."""
 
 import random
-from dataclasses import replace
+from copy import replace
 
 import pytest
-from msgspec.structs import replace as replace_struct
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
@@ -24,7 +23,7 @@ def evidence(load, truth):
         k=load.k,
         usually_open=truth.usually_open,
         link_wait_ms=wait_us / 1_000,
-        service_ms=replace_struct(GOOD.service_ms, mean=truth.service_us / 1_000),
+        service_ms=replace(GOOD.service_ms, mean=truth.service_us / 1_000),
         machine=MachineUse(
             leader_wait=truth.leader_wait,
             followers_wait=truth.followers_wait,

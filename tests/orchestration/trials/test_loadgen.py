@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+from copy import replace
 from pathlib import Path
 from typing import Any
 
@@ -100,9 +101,9 @@ def test_counts_of_an_earlier_attempt_do_not_stay(tmp_path):
 
 def test_command_line_leaves_the_quorum_alone_unless_told():
     """No write quorum in the plan is an empty option, not k=0."""
-    quiet = dataclasses.replace(ODD_PLAN, write_quorum=None)
+    quiet = replace(ODD_PLAN, write_quorum=None)
     assert option(trial_of(plan=quiet), "write-quorum") == ""
-    zero = dataclasses.replace(ODD_PLAN, write_quorum=0)
+    zero = replace(ODD_PLAN, write_quorum=0)
     assert option(trial_of(plan=zero), "write-quorum") == "0"
 
 
@@ -115,7 +116,7 @@ def test_users_are_clients_in_a_closed_loop_and_dispatchers_in_an_open_one(
     rate_per_s, users, processes, expected
 ):
     """An open loop takes one user per process, a closed loop at least that."""
-    plan = dataclasses.replace(ODD_PLAN, rate_per_s=rate_per_s)
+    plan = replace(ODD_PLAN, rate_per_s=rate_per_s)
     trial = trial_of(plan=plan, users=users, processes=processes)
     assert option(trial, "users") == option(trial, "spawn-rate") == expected
 

@@ -4,7 +4,7 @@ import math
 import os
 import sys
 import time
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 

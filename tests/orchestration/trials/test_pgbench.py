@@ -3,7 +3,7 @@
 import re
 import shlex
 import subprocess
-from dataclasses import replace
+from copy import replace
 
 import psutil
 import pytest

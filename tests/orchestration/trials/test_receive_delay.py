@@ -1,6 +1,6 @@
 """How late the load generator is taken to have read its responses."""
 
-from dataclasses import replace
+from copy import replace
 
 from orchestration.runs.records import MachineUse
 from orchestration.trials.row import _receive_delay, empty_result

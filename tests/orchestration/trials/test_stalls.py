@@ -1,6 +1,6 @@
 """A stall is told from an overload, on the requests of a simulated server."""
 
-from dataclasses import replace
+from copy import replace
 
 import numpy as np
 import pytest

@@ -1,6 +1,6 @@
 """What the store counted of a trial, and of those before it."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

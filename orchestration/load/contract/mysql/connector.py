@@ -64,6 +64,7 @@ class Connector:
     def _connect(self, password: bytes, session: dict[str, Any]) -> pymysql.Connection[Any]:
         server = self.server
         is_required = self.server.mode >= TlsMode.REQUIRED
+        options: dict[str, Any] = {"connect_timeout": CONNECT_TIMEOUT_S} | session
         connection: pymysql.Connection[Any] = pymysql.connect(
             host=server.host,
             port=server.port,
@@ -77,7 +78,7 @@ class Connector:
             charset="utf8mb4",
             defer_connect=True,
             write_timeout=session.get("read_timeout"),  # this one limits the TLS handshake
-            **({"connect_timeout": CONNECT_TIMEOUT_S} | session),
+            **options,
         )
         if server.mode == TlsMode.PREFERRED:
             # In its own PREFERRED mode, PyMySQL reads the system's certificates for each login.
@@ -183,7 +184,7 @@ def _tls_context(server: Server) -> ssl.SSLContext:
     for option, path in server.files.items():
         if not Path(path).exists():
             raise ValueError(f"{option} names {path}, which does not exist. Correct the path")
-    # Not `create_default_context`: since Python 3.13 it rejects certificates that MySQL generates.
+    # Not `create_default_context`, which rejects certificates that MySQL generates.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = server.mode == TlsMode.VERIFY_IDENTITY
     if server.mode < TlsMode.VERIFY_CA:

@@ -5,9 +5,10 @@ A `ValueError` never repeats the URL or a value, which may be a password in an u
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, Self
+from typing import Final
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
 DEFAULT_PORT: Final = 3306
@@ -138,7 +139,7 @@ class Options:
     option_file: str | None = None
     others: tuple[tuple[str, str], ...] = ()
 
-    def over(self, base: Options) -> Self:
+    def over(self, base: Options) -> Options:
         """Return these options, completed by ``base``. Values that belong together stay so."""
         place = self if self.hosts or self.socket else base
         trust = self if self.ca or self.capath else base

@@ -5,7 +5,7 @@ import json
 import re
 import shutil
 import tempfile
-from dataclasses import replace
+from copy import replace
 from functools import cache
 from itertools import combinations
 from pathlib import Path
@@ -15,7 +15,6 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec import structs
 from rich.console import Console
 
 from orchestration import shell
@@ -236,7 +235,7 @@ def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
     """It meets a latency requirement, but its data loss is unknown."""
     tried = losses(60)
     outcomes = [outcome for outcome in tried.outcomes if outcome.k == 3]
-    runs = [measured()], [structs.replace(tried, outcomes=outcomes)]
+    runs = [measured()], [replace(tried, outcomes=outcomes)]
     p99 = {
         cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
     }
@@ -342,8 +341,8 @@ def test_k_whose_rate_was_not_searched_is_not_sure_to_sustain_the_users(tmp_path
 
 def with_rows(**changes):
     search = searched()
-    changed = [structs.replace(row, **changes) for row in search.run.rows]
-    return search._replace(run=structs.replace(search.run, rows=changed))
+    changed = [replace(row, **changes) for row in search.run.rows]
+    return search._replace(run=replace(search.run, rows=changed))
 
 
 def test_search_that_does_not_fit_is_treated_like_other_runs():
@@ -427,9 +426,9 @@ def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, ca
     run([path, tmp_path / "aimed"], tmp_path, conditions, is_quiet=True, is_json=True)
     (warning,) = json.loads(capsys.readouterr().out)["warnings"]
     assert "(--after-ack --rule most-received)" in warning
-    other = structs.replace(losses(3, ack="fsync"), outcomes=losses(3).outcomes[:1])
+    other = replace(losses(3, ack="fsync"), outcomes=losses(3).outcomes[:1])
     with pytest.raises(UsageError, match="with the same --ack"):
-        advise([], [structs.replace(losses(3), outcomes=losses(3).outcomes[1:]), other], conditions)
+        advise([], [replace(losses(3), outcomes=losses(3).outcomes[1:]), other], conditions)
 
 
 @pytest.mark.usefixtures("no_charts")
@@ -499,7 +498,7 @@ def test_setting_with_names_has_the_latency_of_the_follower_that_it_waits_for():
     """Not that of k=1, at which the leader's neighbour answers."""
     advised = advice_for("postgres", followers=3, zones="abc")
     assert f"+{advised.options[2].added_ms:.1f} ms" in memo_of(advised).results["Cost"]
-    unmeasured = structs.replace(advised, options=advised.options[:2])
+    unmeasured = replace(advised, options=advised.options[:2])
     assert memo_of(unmeasured).results["Cost"] == UNKNOWN_COST
     assert document(unmeasured, "").judgements[-1].tone == "doubtful"
 
@@ -731,8 +730,8 @@ def test_added_p99_is_marked_if_the_sweep_marks_it():
     example = read_run(Path(__file__).parents[4] / "reports" / "example")
     for index, row in enumerate(example.rows):
         if row.k == 1:  # half of its p99 is lag in the load generator
-            late_ms = structs.replace(row.receive_delay_ms, p99=row.response_ms.p99 / 2)
-            example.rows[index] = structs.replace(row, receive_delay_ms=late_ms)
+            late_ms = replace(row.receive_delay_ms, p99=row.response_ms.p99 / 2)
+            example.rows[index] = replace(row, receive_delay_ms=late_ms)
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
     assert tables(advised)[2].rows[1][1].endswith("*")
 
@@ -816,7 +815,7 @@ def test_runs_that_are_skipped_are_named_with_the_reason(tmp_path, capsys, monke
 def test_loss_in_a_run_that_is_used_only_at_another_k_gets_a_warning():
     older = losses(60, links=parse_links("1,2,3,4,5", "--delay"))
     newer = losses(60, losing_at_0=False)
-    newer = structs.replace(newer, run="chaos/newer", outcomes=newer.outcomes[:2])
+    newer = replace(newer, run="chaos/newer", outcomes=newer.outcomes[:2])
     runs = {Path("newer"): newer, Path("older"): older, Path("sweep"): measured()}
     (subject,) = select(runs, is_named=False).subjects
     assert subject.skipped_losses == [older.run]
@@ -824,9 +823,9 @@ def test_loss_in_a_run_that_is_used_only_at_another_k_gets_a_warning():
 
 
 def test_replicas_that_differed_in_a_sweep_or_a_search_are_a_warning():
-    parity = structs.replace(measured().rows[0].parity, status="mismatch")
-    differing = structs.replace(measured().rows[0], parity=parity)
-    swept = structs.replace(measured(), set_aside=[differing])
+    parity = replace(measured().rows[0].parity, status="mismatch")
+    differing = replace(measured().rows[0], parity=parity)
+    swept = replace(measured(), set_aside=[differing])
     search = with_rows(parity=parity)
     advised = advise([swept], [losses(60)], Conditions(**KNOWN), [search])
     names = [text.partition(":")[0] for text in advised.warnings if "replicas differed" in text]

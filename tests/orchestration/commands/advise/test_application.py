@@ -2,10 +2,10 @@
 
 import copy
 import zipfile
+from copy import replace
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.commands.advise.command import _with_limits

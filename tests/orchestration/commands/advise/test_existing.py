@@ -3,9 +3,9 @@
 import json
 import re
 import shlex
+from copy import replace
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.cli.main import run
 from orchestration.commands.advise.joining import unusual_options

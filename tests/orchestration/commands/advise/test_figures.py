@@ -7,11 +7,11 @@ last. So a sentence that takes another extreme, position, k or statistic has ano
 import html
 import json
 import re
+from copy import replace
 
 import msgspec
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append
 from orchestration.commands.drill.records import Setting

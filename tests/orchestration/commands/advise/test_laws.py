@@ -5,6 +5,7 @@ import inspect
 import math
 import re
 import tempfile
+from copy import replace
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -13,7 +14,6 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration.commands.advise.decision import decide
 from orchestration.commands.advise.existing import outcomes_at

@@ -1,6 +1,6 @@
 """A run that `advise` suggests measures the k that is missing."""
 
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 import pytest
@@ -80,7 +80,7 @@ def test_sweep_of_an_existing_cluster_gets_no_k_that_its_owner_did_not_use(tmp_p
 def test_untested_k_gets_the_faults_of_the_tested_ones(is_usual):
     """Otherwise it could look safer than a k that was tested with the failure of a zone."""
     tested = losses(3, is_aimed=not is_usual)
-    tested = msgspec.structs.replace(
+    tested = replace(
         tested, outcomes=tested.outcomes[:1], command=["quorumeter", "chaos", "--faults", "zone"]
     )
     subject = Subject("kv", cost=measured(), chaos=[tested])
@@ -91,7 +91,7 @@ def test_untested_k_gets_the_faults_of_the_tested_ones(is_usual):
 
 def test_no_run_is_suggested_for_a_k_that_is_ruled_out():
     tested = losses(3)
-    tested = msgspec.structs.replace(tested, outcomes=tested.outcomes[:1])
+    tested = replace(tested, outcomes=tested.outcomes[:1])
     slowest = advise([measured()], [], Conditions(**KNOWN)).options[-2:]
     limit_ms = sum(option.evidence("mean").interval.most for option in slowest) / 2
     requirements = parse(f"mean<{limit_ms:.1f}ms and outage<60s", "--require")

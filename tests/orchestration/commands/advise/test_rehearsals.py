@@ -1,9 +1,9 @@
 """What `advise` takes from rehearsals, and what it must not."""
 
+from copy import replace
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.commands.advise import stored
 from orchestration.commands.advise.decision import Status, decide

@@ -6,6 +6,7 @@ import json
 import shlex
 import shutil
 import tempfile
+from copy import replace
 from functools import cache
 from itertools import takewhile
 from pathlib import Path
@@ -14,7 +15,6 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration.cli.main import run
 from orchestration.commands.advise.command import _with_limits

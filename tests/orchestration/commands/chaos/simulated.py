@@ -1,6 +1,6 @@
 """Chaos runs that are built without a cluster."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from orchestration.commands.chaos.plan import (

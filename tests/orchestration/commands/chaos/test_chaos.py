@@ -1,10 +1,9 @@
 """The plan of a chaos run, and the conclusions from its records."""
 
-import dataclasses
 import json
 import re
 import threading
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest
@@ -168,8 +167,8 @@ def test_many_faults_are_spread_over_several_clusters(kills):
 )
 def test_what_is_not_possible_is_refused_before_anything_starts(request_, hint, monkeypatch):
     """With what is possible. Engines of users may lack delays, or a way to replace the leader."""
-    monkeypatch.setitem(ENGINES, "plain", dataclasses.replace(ETCD, name="plain", delay_ms=None))
-    monkeypatch.setitem(ENGINES, "fixed", dataclasses.replace(ETCD, name="fixed", promotes=()))
+    monkeypatch.setitem(ENGINES, "plain", replace(ETCD, name="plain", delay_ms=None))
+    monkeypatch.setitem(ENGINES, "fixed", replace(ETCD, name="fixed", promotes=()))
     with pytest.raises(UsageError, match=hint):
         make_plan(request_, fresh_seed=1)
 

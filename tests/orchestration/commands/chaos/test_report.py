@@ -3,11 +3,12 @@
 import json
 import re
 from contextlib import nullcontext
+from copy import replace
 from itertools import combinations
 
 import pytest
 from matplotlib.text import Text
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from orchestration.analysis.links import Link
 from orchestration.cli.main import run as run_command

@@ -1,6 +1,6 @@
 """How ``up`` understands its options. No cluster is started."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,9 +1,9 @@
 """The verdicts on two rehearsals with several faults, and what the terminal shows of them."""
 
 import re
+from copy import replace
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.cli.main import run
 from orchestration.commands.compare.drill_results import Margin

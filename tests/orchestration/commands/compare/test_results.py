@@ -2,6 +2,7 @@
 
 import math
 import re
+from copy import replace
 from typing import Any
 
 import msgspec
@@ -64,9 +65,7 @@ def test_floor_of_another_machine_of_the_same_type_is_not_its_own():
     assert not floor.is_of(machine | {"machine_id": "b2"})
     assert not floor.is_of(machine | {"cpu_quota": 0.5})
     unnamed = machine | {"machine_id": None}
-    assert msgspec.structs.replace(floor, machine=unnamed).is_of(
-        unnamed
-    )  # as far as anybody can tell
+    assert replace(floor, machine=unnamed).is_of(unnamed)  # as far as anybody can tell
 
 
 def test_slower_store_is_called_slower_and_the_other_way_round(make):
@@ -238,7 +237,7 @@ def test_floor_of_memory_is_none_of_fsync(make):
 def test_noise_floor_of_unknown_trials_or_acks_is_refused(tmp_path, conditions):
     """Whether it may be used depends on them."""
     path = tmp_path / "noise_floor.json"
-    path.write_bytes(to_json(msgspec.structs.replace(floor(), conditions=conditions)))
+    path.write_bytes(to_json(replace(floor(), conditions=conditions)))
     with pytest.raises(UnreadableRunError, match="Run quorumeter calibrate again"):
         read_noise_floor(path)
 
@@ -266,7 +265,7 @@ def test_file_that_is_no_noise_floor_says_what_to_do(tmp_path, content):
 def test_noise_floor_of_another_schema_is_refused(tmp_path, schema):
     """Its numbers mean something else: up to 2 they were the largest differences of two runs."""
     path = tmp_path / "noise_floor.json"
-    path.write_bytes(to_json(msgspec.structs.replace(floor(), schema=schema)))
+    path.write_bytes(to_json(replace(floor(), schema=schema)))
     with pytest.raises(UnreadableRunError, match=f"schema {schema}.*calibrate again"):
         read_noise_floor(path)
 

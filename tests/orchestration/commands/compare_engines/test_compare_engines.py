@@ -2,12 +2,11 @@
 
 import json
 import re
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import msgspec
 import pytest
-from msgspec.structs import replace as changed
 
 from orchestration.analysis.links import same_links
 from orchestration.commands import engines as engines_results
@@ -32,7 +31,7 @@ def slowed(run, by):
     """The same run on a store that takes longer by a factor."""
     scaled = (simulated.scaled(msgspec.to_builtins(row), by) for row in run.rows)
     rows = [msgspec.convert(row, TrialRow) for row in scaled]
-    return changed(run, rows=rows)
+    return replace(run, rows=rows)
 
 
 def test_added_latencies_are_computed_within_an_engine(make_run):
@@ -73,10 +72,10 @@ def test_difference_within_that_of_the_clients_is_not_resolved(make_run):
     apart_ms = (other.configuration.response_ms.p50 or 0.0) - (
         quick.configuration.response_ms.p50 or 0.0
     )
-    alike = [changed(measured, client_ms=0.1) for measured in (quick, other)]
+    alike = [replace(measured, client_ms=0.1) for measured in (quick, other)]
     assert is_resolved(*alike)
-    assert not is_resolved(alike[0], changed(other, client_ms=0.1 + apart_ms))
-    assert not is_resolved(alike[0], changed(other, client_ms=None))
+    assert not is_resolved(alike[0], replace(other, client_ms=0.1 + apart_ms))
+    assert not is_resolved(alike[0], replace(other, client_ms=None))
 
 
 def test_order_names_all_engines_from_the_quickest_on(make_run):
@@ -127,7 +126,7 @@ def test_doubtful_latency_is_shown_but_not_ranked(make_run):
 def test_two_runs_of_an_engine_stand_apart(make_run):
     """Each gets a unique name, and the warning that their loads differ comes first."""
     run = make_run(simulated.sweep(), engine="valkey")
-    other = changed(run, rows=[changed(row, rate=7.0) for row in run.rows])
+    other = replace(run, rows=[replace(row, rate=7.0) for row in run.rows])
     comparison = compare_engines([run, other, run])
     assert [*dict.fromkeys(measured.engine for measured in comparison.measured)] == [
         "valkey", "valkey (2)", "valkey (3)",
@@ -169,7 +168,7 @@ def test_links_are_compared_one_by_one(make_run):
     run = make_run(simulated.sweep([0, 1]), engine="valkey")
 
     def differences(links):
-        other = changed(run, rows=[changed(row, links=links) for row in run.rows])
+        other = replace(run, rows=[replace(row, links=links) for row in run.rows])
         return compare_engines([run, other]).differences
 
     assert not differences(same_links(2, (0.0, 100.0)))
@@ -180,7 +179,7 @@ def test_links_are_compared_one_by_one(make_run):
 
 def test_all_loads_of_a_search_are_named(make_run):
     run = make_run(simulated.sweep([1]), engine="valkey")
-    search = changed(run, rows=[*run.rows, *(changed(row, rate=7.0) for row in run.rows)])
+    search = replace(run, rows=[*run.rows, *(replace(row, rate=7.0) for row in run.rows)])
     assert compare_engines([search]).loads == ["100 requests/s", "7 requests/s"]
     assert "several loads" in compare_engines([search]).warnings[0]
 

@@ -1,11 +1,11 @@
 """The downtime of an application, computed from scripted logs of its requests."""
 
+from copy import replace
 from random import Random
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration.commands.drill.application_sentences import warnings
 from orchestration.commands.drill.kinds import Kinds

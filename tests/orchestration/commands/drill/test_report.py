@@ -2,13 +2,13 @@
 
 import json
 import re
+from copy import replace
 from unittest.mock import patch
 from xml.etree import ElementTree as ET
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec import structs
 
 from orchestration.commands.drill import records, report
 from orchestration.commands.drill.results import summarise
@@ -316,7 +316,7 @@ def test_each_finding_reaches_the_page(tmp_path, part, fields, text):
     summary = summarise(run)
     assert text not in media.page(report.document(run, summary))
     if part == "outage":
-        fields = {"outages": [structs.replace(summary.outages[0], **fields)]}
+        fields = {"outages": [replace(summary.outages[0], **fields)]}
     elif part == "reader":
-        fields = {"reader": structs.replace(summary.reader, **fields)}
-    assert text in media.page(report.document(run, structs.replace(summary, **fields)))
+        fields = {"reader": replace(summary.reader, **fields)}
+    assert text in media.page(report.document(run, replace(summary, **fields)))

@@ -4,7 +4,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import HealthCheck, given, settings

@@ -1,7 +1,8 @@
 """What the servers before and after an outage mean for a drill's result."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from orchestration.commands.drill.records import Sighting, Suspect
 from orchestration.commands.drill.results import summarise

@@ -1,7 +1,8 @@
 """What a drill concludes from its counts and times."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from orchestration.commands.drill.records import Setting
 from orchestration.commands.drill.results import summarise

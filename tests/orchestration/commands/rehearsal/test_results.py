@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from copy import replace
 from pathlib import Path
 from unittest.mock import MagicMock
 from xml.etree import ElementTree as ET
@@ -10,7 +11,6 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from orchestration.cli.main import run
 from orchestration.commands.drill.records import Round

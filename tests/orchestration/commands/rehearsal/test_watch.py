@@ -1,11 +1,10 @@
 """What a rehearsal does and records around a fault, with stand-ins for all processes."""
 
-import dataclasses
 from contextlib import contextmanager, nullcontext
+from copy import replace
 from unittest.mock import MagicMock
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.commands.rehearsal import command, records, watch
 from orchestration.commands.rehearsal.records import Connections
@@ -71,7 +70,7 @@ def test_only_a_running_application_gets_time_for_its_queue(
     parts.Watch().observe.return_value = stored.records["crash"], {"orders": 1}
     parts.writes.before_search.return_value = parts.writes.check.return_value = []
     plan, (spec,) = stored.manifest.plan, stored.manifest.clusters
-    plan = replace(plan, workload=dataclasses.replace(plan.workload, app_folder="shop"))
+    plan = replace(plan, workload=replace(plan.workload, app_folder="shop"))
 
     rehearsal = command._Rehearsal(plan, spec, None, "", MagicMock(), None)
     rehearsal._measure("crash", MagicMock(), records.folder_of(stored.folder, "crash"))

@@ -2,7 +2,7 @@
 
 import itertools
 import random
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from statistics import fmean
 

@@ -1,9 +1,9 @@
 """The results of searches on simulated stores with known limits."""
 
 import re
+from copy import replace
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE

@@ -1,7 +1,7 @@
 """Simulated sweeps of other engines than the built-in store."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 from orchestration.commands.sweep.command import sweep
 from orchestration.config.request import SweepRequest

@@ -1,6 +1,7 @@
 """The charts, as text of their SVG: what they say, not where each pixel lies."""
 
 import re
+from copy import replace
 from itertools import pairwise
 from pathlib import Path
 
@@ -8,7 +9,6 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec import structs
 
 from orchestration.analysis.links import Link
 from orchestration.commands.sweep import charts as sweep_charts
@@ -40,7 +40,7 @@ def in_zones(make_run, zones, acks=("memory",)):
         followers=len(zones),
     )
     links = tuple(Link(((0.0, float(at)), (1.0, 99.0)), zone=zone) for at, zone in enumerate(zones))
-    return Run(run.manifest, [structs.replace(row, links=links) for row in run.rows])
+    return Run(run.manifest, [replace(row, links=links) for row in run.rows])
 
 
 @pytest.mark.parametrize(("zones", "last_unsafe_k"), [("aab", 2), ("abb", 1), ("aaa", 3)])
@@ -84,7 +84,7 @@ def test_zone_names_do_not_overlap(make_run, zones, acks):
 def test_a_k_has_the_same_color_in_the_spectrum_and_over_time(make_run):
     run = make_run(simulated.sweep([0, 2, 5], trials=1))
     seconds = [TrialSecond("block0", k, 1.0, 9, 1.0, 2.0) for k in (0, 2, 5)]
-    over_time = sections.over_time(structs.replace(run, timeline=seconds))
+    over_time = sections.over_time(replace(run, timeline=seconds))
     lines = sweep_charts.draw_spectrum(run, summarise(run)).axes[0].lines
     colours = [line.get_color() for line in lines if line.get_linestyle() == "-"]
     assert colours == [*over_time.colours.values()]

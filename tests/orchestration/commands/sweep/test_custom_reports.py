@@ -2,7 +2,7 @@
 
 import html
 import json
-from dataclasses import replace
+from copy import replace
 from xml.etree import ElementTree as ET
 
 import msgspec
@@ -274,7 +274,7 @@ def searched(folder, name):
         return {field: row[field] for field in fields} | {"achieved_rate": rate_per_s}
 
     goal = make_goal(CUSTOM_SCENARIO, f'p50 of "{name}" < 50ms', precision=0.05, confirm=3)
-    goal = msgspec.structs.replace(goal, quorums=(1,))
+    goal = replace(goal, quorums=(1,))
     rows = simulated_search.rows(goal, {1: store})
     simulated_search.write_run(folder, goal, rows, **simulated_custom.manifest(SQL))
     return saturate_report.read(folder)

@@ -1,10 +1,10 @@
 """Each outcome of a sweep has the badge and the exit code of its row in the manual."""
 
 import re
+from copy import replace
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from orchestration.cli.main import run as quorumeter
 from orchestration.commands.sweep import report

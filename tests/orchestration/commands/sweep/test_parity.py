@@ -1,5 +1,7 @@
 """The parity line of a sweep claims only what was compared."""
 
+from copy import replace
+
 import msgspec
 import pytest
 
@@ -69,7 +71,7 @@ def test_equal_log_positions_are_not_called_equal_data(make_run):
 
 def test_a_mismatch_after_a_discarded_trial_is_reported(make_run):
     discarded = make_run([checked(FIRST, DIFFERING, THIRD)]).rows
-    run = msgspec.structs.replace(make_run([checked(FIRST, SECOND, THIRD)]), set_aside=discarded)
+    run = replace(make_run([checked(FIRST, SECOND, THIRD)]), set_aside=discarded)
     assert "http://f2 differed from the leader after the discarded trial" in parity_line(run).text
     code, reason = conclude(summarise(run))
     assert (code, "discarded trial" in reason) == (1, True)

@@ -1,7 +1,7 @@
 """A quick sweep: every k from one run at k=0, and the waits that the leader has timed."""
 
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -3,7 +3,7 @@
 import math
 from collections import Counter
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 import numpy as np

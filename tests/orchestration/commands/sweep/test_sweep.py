@@ -3,7 +3,7 @@
 import json
 import signal
 import sys
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 import pytest

@@ -5,7 +5,7 @@ import shutil
 import stat
 import subprocess
 import sys
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -1,6 +1,6 @@
 """Why a follower is not at the leader's position."""
 
-from dataclasses import replace
+from copy import replace
 
 from orchestration.engines.kv.client import Link, Positions
 from orchestration.engines.kv.digests import lagging

@@ -3,7 +3,7 @@
 import json
 import os
 import sys
-from dataclasses import replace
+from copy import replace
 
 import httpx
 import psutil

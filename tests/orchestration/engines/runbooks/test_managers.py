@@ -1,7 +1,7 @@
 """Every runbook has its risk. tests/journeys/test_memos.py follows each on real servers."""
 
 import sys
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest
