@@ -9,6 +9,7 @@ gets fewer requests.
 """
 
 import os
+from typing import override
 from uuid import uuid4
 
 from locust import HttpUser, between, task
@@ -21,6 +22,7 @@ class StoreUser(HttpUser):
     host = os.environ.get("QUORUMETER_DATABASE_URL", "http://127.0.0.1:8000")
     wait_time = between(0.05, 0.15)
 
+    @override
     def on_start(self) -> None:
         self.path = f"/kv/user-{uuid4().hex}"
         self.write()

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from io import BytesIO
 from pathlib import Path
-from typing import Any, BinaryIO, Final, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple, override
 
 import msgspec
 
@@ -73,6 +73,7 @@ class FileLimitError(OSError):
         super().__init__(errno.EFBIG, reason, str(path))
         self.remedy = remedy
 
+    @override
     def __str__(self) -> str:
         return f"{self.filename}: {self.strerror}"
 

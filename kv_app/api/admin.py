@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final, override
 
 import msgspec
 from fastapi import APIRouter, Body, Path
@@ -59,9 +59,11 @@ class _NameConvertor(Convertor[str]):
 
     regex: ClassVar[str] = "(?s:.*)"
 
+    @override
     def convert(self, value: str) -> str:
         return value
 
+    @override
     def to_string(self, value: str) -> str:
         return value
 

@@ -7,7 +7,7 @@ import contextlib
 import shutil
 from collections.abc import Iterator, Mapping
 from itertools import accumulate
-from typing import Final
+from typing import Final, override
 
 from fastapi import APIRouter
 from fastapi.responses import Response
@@ -62,6 +62,7 @@ class NodeCollector(Collector):
     def __init__(self, node: Node) -> None:
         self._node = node
 
+    @override
     def collect(self) -> Iterator[Metric]:
         node = self._node
         yield from _of_node(node)

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Sequence
-from typing import Final, NamedTuple, Protocol, cast
+from typing import Final, NamedTuple, Protocol, cast, override
 
 from websockets.client import ClientProtocol
 from websockets.frames import Opcode
@@ -212,25 +212,32 @@ class Listener(Protocol):
 class _LossyTransport(asyncio.Transport):
     """The transport of a muted channel, which discards everything written to it."""
 
+    @override
     def write(self, data: object) -> None:
         """Drops the data."""
 
+    @override
     def write_eof(self) -> None:
         """Does nothing."""
 
+    @override
     def close(self) -> None:
         """Does nothing."""
 
+    @override
     def abort(self) -> None:
         """Does nothing."""
 
+    @override
     def is_closing(self) -> bool:
         """Returns false."""
         return False
 
+    @override
     def pause_reading(self) -> None:
         """Does nothing."""
 
+    @override
     def resume_reading(self) -> None:
         """Does nothing."""
 
@@ -319,6 +326,7 @@ class Channel(asyncio.Protocol):
 
     # --- for asyncio --------------------------------------------------------------------------
 
+    @override
     def data_received(self, data: bytes) -> None:
         """Delivers every complete message."""
         if not self.closed.done():
@@ -326,9 +334,11 @@ class Channel(asyncio.Protocol):
             self._frames.feed(data)
             self._hand_over()
 
+    @override
     def eof_received(self) -> None:
         """Lets the transport close itself; ``connection_lost`` follows."""
 
+    @override
     def connection_lost(self, exc: Exception | None) -> None:
         """Ends the channel."""
         if self._linger is not None:
@@ -337,10 +347,12 @@ class Channel(asyncio.Protocol):
             self._next.cancel()
         self._end(str(exc) if exc else "the other node closed the connection")
 
+    @override
     def pause_writing(self) -> None:
         """The transport's buffer is full."""
         self.is_congested = True
 
+    @override
     def resume_writing(self) -> None:
         """The transport's buffer has room again."""
         self.is_congested = False
@@ -421,6 +433,7 @@ class _Handshake(asyncio.Protocol):
         self._answer = b""
         self._transport: asyncio.Transport
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Sends the request."""
         self._transport = cast("asyncio.Transport", transport)
@@ -430,6 +443,7 @@ class _Handshake(asyncio.Protocol):
         self._websocket.send_request(request)
         self._transport.write(b"".join(self._websocket.data_to_send()))
 
+    @override
     def data_received(self, data: bytes) -> None:
         """Reads the response; if the node accepts, a ``Channel`` takes over the connection."""
         if self.opened.done():  # the caller gave up before the response arrived
@@ -463,6 +477,7 @@ class _Handshake(asyncio.Protocol):
             if rest:
                 channel.data_received(rest)
 
+    @override
     def connection_lost(self, exc: Exception | None) -> None:
         """Fails, unless the channel is open."""
         self._fail(str(exc) if exc else "the follower closed the connection")

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any, Final, override
 
 from fastapi import FastAPI, HTTPException
 from fastapi.openapi.utils import get_openapi
@@ -57,6 +57,7 @@ class NodeApp(FastAPI):
         self._batches = batch.BatchEndpoint(node)
         self._max_body_bytes = max_body_bytes
 
+    @override
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answers one request, WebSocket or lifespan."""
         if scope["type"] == "lifespan":

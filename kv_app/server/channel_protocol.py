@@ -5,7 +5,7 @@ channels, the oldest is closed. A leader says hello at once.
 """
 
 import asyncio
-from typing import Any, Final
+from typing import Any, Final, override
 
 from uvicorn.config import Config
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
@@ -37,10 +37,12 @@ class ChannelProtocol(WebSocketsSansIOProtocol):
         self._channel: FollowerChannel | None = None
         self.conn.max_message_size = MAX_HELLO_BYTES
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self._guard.admit_channel(self)
 
+    @override
     def connection_lost(self, exc: Exception | None) -> None:
         self._guard.release_channel(self)
         super().connection_lost(exc)
@@ -49,6 +51,7 @@ class ChannelProtocol(WebSocketsSansIOProtocol):
         """Closes the connection at once, to make room for others."""
         self.transport.abort()
 
+    @override
     def shutdown(self) -> None:
         """Closes the connection because the node is stopping."""
         if self._channel is None:
@@ -57,12 +60,14 @@ class ChannelProtocol(WebSocketsSansIOProtocol):
             self._channel.close(CLOSE_NORMAL, "this node is shutting down")
             self.transport.close()
 
+    @override
     def handle_connect(self, event: Request) -> None:
         """Asks the application if the channel may be opened, and lets it take the connection."""
         super().handle_connect(event)
         if not self.close_sent:
             self.scope[HAND_OVER] = self._hand_over  # type: ignore[typeddict-unknown-key]
 
+    @override
     def handle_handshake_exception(self) -> None:
         """Leaves an unreadable handshake to ``NodeProtocol``, which responds in the API's format.
 
@@ -91,6 +96,7 @@ class FollowerChannel(Channel):
         """Accepts messages longer than a hello from now on."""
         self._frames.max_bytes = self._handshake.keep()
 
+    @override
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._handshake.connection_lost(exc)  # which tells the server

@@ -6,7 +6,7 @@ This file adds the limits and the errors, before the application sees the reques
 """
 
 import asyncio
-from typing import Any, Final
+from typing import Any, Final, override
 
 import httptools
 from uvicorn.config import Config
@@ -99,12 +99,14 @@ class NodeProtocol(HttpToolsProtocol):
 
     # --- what asyncio calls -------------------------------------------------------------------
 
+    @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         send_without_delay(transport)
         self._is_guest = self._guard.admit(self, self.loop)
         self._since_s = self._guard.now_s
 
+    @override
     def connection_lost(self, exc: Exception | None) -> None:
         self._guard.release(self)
         self._release_bytes()
@@ -113,6 +115,7 @@ class NodeProtocol(HttpToolsProtocol):
             self._answering.message_event.set()
         super().connection_lost(exc)
 
+    @override
     def data_received(self, data: bytes) -> None:  # type: ignore[override]
         """Parses the bytes; the parser calls the methods below."""
         if self._is_refused or self._answer_repeated(data):
@@ -139,11 +142,13 @@ class NodeProtocol(HttpToolsProtocol):
 
     # --- what the parser calls ----------------------------------------------------------------
 
+    @override
     def on_message_begin(self) -> None:
         self._is_reading = True
         self._since_s = self._guard.now_s
         super().on_message_begin()
 
+    @override
     def on_headers_complete(self) -> None:
         """A request's head is complete: checks it, and passes it on or prepares a direct answer."""
         if self._ignores_upgrade:  # the head that ``_on_upgrade`` has made for the new parser
@@ -196,6 +201,7 @@ class NodeProtocol(HttpToolsProtocol):
         if body:
             super().on_body(bytes(body))
 
+    @override
     def on_body(self, body: bytes) -> None:
         self._framing_bytes = 0
         if self._direct_body is None:
@@ -203,6 +209,7 @@ class NodeProtocol(HttpToolsProtocol):
         else:
             self._direct_body += body
 
+    @override
     def on_message_complete(self) -> None:
         if self._ignores_upgrade:  # the body is still to come, and needs a new parser
             return
@@ -368,6 +375,7 @@ class NodeProtocol(HttpToolsProtocol):
             return True
         return False
 
+    @override
     def on_response_complete(self) -> None:
         """A response was sent: proceeds to the next pipelined request.
 
@@ -401,6 +409,7 @@ class NodeProtocol(HttpToolsProtocol):
         self._since_s = self._guard.now_s
         self.flow.resume_reading()
 
+    @override
     def shutdown(self) -> None:
         """Closes the connection once its requests are answered, because the server is stopping."""
         if self._has_ended:
@@ -415,6 +424,7 @@ class NodeProtocol(HttpToolsProtocol):
         if isinstance(cycle, RequestResponseCycle) and not cycle.keep_alive:
             cycle.default_headers = without_keep_alive(cycle.default_headers)
 
+    @override
     def handle_websocket_upgrade(self) -> None:
         """Hands the connection over to ``ChannelProtocol``."""
         self._guard.release(self)

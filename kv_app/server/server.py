@@ -8,6 +8,7 @@ import os
 import socket
 import sys
 from copy import replace
+from typing import override
 
 import uvicorn
 from uvicorn.config import STARTUP_FAILURE
@@ -48,6 +49,7 @@ class NodeServer(uvicorn.Server):
         node.connections = self.server_state.connections
         self._guard = guard
 
+    @override
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         self._node.drain()
         asyncio.get_running_loop().call_later(LAST_COMMITS_S, self._answer_all)

@@ -9,7 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, override
 
 import click
 from click.core import ParameterSource
@@ -39,6 +39,7 @@ class Option(click.Option):
     def shown_names(self) -> list[str]:
         return [name for name in self.opts if name not in self.old_names]
 
+    @override
     def get_help_record(self, ctx: click.Context) -> tuple[str, str]:
         return self._term(ctx, self.shown_names), self.help or ""
 
@@ -66,9 +67,11 @@ def _unbreakable(text: str) -> str:
 class _Formatter(click.HelpFormatter):
     """Wraps `_unbreakable` text, and then restores the plain characters."""
 
+    @override
     def write_text(self, text: str) -> None:
         super().write_text(_unbreakable(text))
 
+    @override
     def getvalue(self) -> str:
         text = super().getvalue()
         return text.replace("\N{NON-BREAKING HYPHEN}", "-").replace("\N{NO-BREAK SPACE}", " ")
@@ -168,6 +171,7 @@ class Command(click.Command):
         """All names of options that the help shows."""
         return {"--help"}.union(*(option.shown_names for option in self.options.values()))
 
+    @override
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         return [*super().get_params(ctx), _SHORT_HELP]
 
@@ -181,6 +185,7 @@ class Command(click.Command):
             rows = [(term, _first_sentence(text)) for term, text in meanings.items()]
             _write_section(formatter, heading, rows, max(map(len, meanings)))
 
+    @override
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         _write_examples(formatter, [*self.examples.items()])
         groups = {heading: [*options] for heading, options in self.groups.items()}
@@ -192,6 +197,7 @@ class Command(click.Command):
         for heading, meanings in self.terms.items():
             _write_section(formatter, heading, meanings.items(), _TERM_WIDTH)
 
+    @override
     def invoke(self, ctx: click.Context) -> Any:
         """Undo what a killed command left behind, then run this command."""
         from orchestration.engines.base import journal  # noqa: PLC0415 - too slow for --help
@@ -208,6 +214,7 @@ class Command(click.Command):
                 cleanup.finish_abandoned(table, urls, ctx.params.get("password_file"))
         return super().invoke(ctx)
 
+    @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         names = {name for param in self.params for name in param.opts}
         args = renamed.arguments(args, names, ctx.meta.setdefault(_OLD_WORDS, {}))
@@ -297,6 +304,7 @@ class Program(click.Group):
         super().__init__(name, commands=commands, **settings)
         self.sections, self.usual, self.examples = sections, usual, examples
 
+    @override
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         return [*super().get_params(ctx), _SHORT_HELP]
 
@@ -308,6 +316,7 @@ class Program(click.Group):
             others = (name for name, command in self.commands.items() if command not in self.usual)
             formatter.write_text(", ".join(others))
 
+    @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Read ``help [COMMAND]`` as ``[COMMAND] --help``, and ``version`` as ``--version``."""
         match [word for word in args if not word.startswith("-")]:
@@ -331,6 +340,7 @@ class Program(click.Group):
                 "`quorumeter sweep -u 10 -t 10s`. `quorumeter -h` lists the commands."
             ) from None
 
+    @override
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         del ctx
         width = max(map(len, self.commands))

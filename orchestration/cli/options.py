@@ -10,7 +10,7 @@ know them, so the help texts state them.
 from collections.abc import Callable, Iterable
 from dataclasses import Field, fields
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import click
 
@@ -49,6 +49,7 @@ class Parsed(click.ParamType[Any]):
         self.name = metavar
         self._parse = parse
 
+    @override
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         del ctx
         return self._parse(value, _name_of(param)) if isinstance(value, str) else value
@@ -64,15 +65,18 @@ class Choice(click.Choice[str]):
         self._offered = limits.Choice(tuple(words))
         super().__init__([*self._offered.words, *hidden])
 
+    @override
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         del ctx
         word = limits.canonical(value)
         return word if word in self.choices else self._offered.parse(value, _name_of(param))
 
+    @override
     def get_metavar(self, param: click.Parameter, ctx: click.Context) -> str:
         del param, ctx
         return f"[{'|'.join(self._offered.words)}]"
 
+    @override
     def get_missing_message(self, param: click.Parameter, ctx: click.Context | None) -> str:
         del param, ctx
         return f"Choose {series(self._offered.words, 'or')}."

@@ -2,7 +2,7 @@
 
 import ipaddress
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, override
 from urllib.parse import urlsplit
 
 from orchestration.errors import bad_value
@@ -18,6 +18,7 @@ class Address(NamedTuple):
     host: str
     port: int = DEFAULT_PORT
 
+    @override
     def __str__(self) -> str:
         return self.host if self.port == DEFAULT_PORT else f"{self.host}:{self.port}"
 

@@ -6,7 +6,7 @@ at any rate if each write wakes more nodes than there are cores.
 
 from collections.abc import Mapping, Sequence
 from statistics import fmean
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, override
 
 from orchestration.engines.interface.registry import known
 from orchestration.engines.interface.spec import ClusterSpec
@@ -29,6 +29,7 @@ class Delay(NamedTuple):
     shortest_ms: int
     longest_ms: int
 
+    @override
     def __str__(self) -> str:
         return f"{self.shortest_ms}:{self.longest_ms}"
 

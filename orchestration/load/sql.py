@@ -8,7 +8,7 @@ import os
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, cast, override
 
 import gevent
 from gevent.event import Event
@@ -58,7 +58,8 @@ class SqlUser(User):
         """Returns a context manager for one transaction, which is recorded under this name."""
         return Transaction(self._client, name)
 
-    def run(self) -> None:  # type: ignore[misc]  # Locust's own loop cannot follow a schedule
+    @override  # type: ignore[misc]  # Locust's own loop cannot follow a schedule
+    def run(self) -> None:
         self._state = LOCUST_STATE_RUNNING
         run = hooks.current_run(self.environment)
         if run is None:

@@ -8,7 +8,7 @@ Markdown. All strings are plain text with optional code spans. Include a user's 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, override
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -208,6 +208,7 @@ class Caution(NamedTuple):
     remedy: str = ""
     mark: str = ""
 
+    @override
     def __str__(self) -> str:
         return " ".join(filter(None, (self.mark or "Warning:", self.cause, self.remedy)))
 

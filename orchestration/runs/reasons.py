@@ -6,7 +6,7 @@ Programs decide by the code. The text is made from it last, and is never parsed.
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from string import Formatter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, override
 
 import msgspec
 
@@ -288,6 +288,7 @@ def _ends(value: Value) -> tuple[float, ...]:
 class _ValueFormatter(Formatter):
     """Formats numbers and ranges. The format is "%", "ms", a noun to count, or empty."""
 
+    @override
     def format_field(self, value: Value, format_spec: str) -> str:
         if isinstance(value, str):
             return value

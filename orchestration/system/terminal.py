@@ -13,7 +13,7 @@ import re
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import IO, Any, TextIO, cast
+from typing import IO, Any, TextIO, cast, override
 
 from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderableType
@@ -80,9 +80,11 @@ class PlainConsole(Console):
         file = cast("IO[str]", stream)
         super().__init__(file=file, highlight=False, markup=False, emoji=False, **settings)
 
+    @override
     def render_str(self, text: str, **settings: Any) -> Text:
         return super().render_str(visible(text), **settings)
 
+    @override
     def render(
         self, renderable: RenderableType, options: ConsoleOptions | None = None
     ) -> Iterable[Segment]:
@@ -182,24 +184,30 @@ class _TolerantStream(io.TextIOBase):
         self._was_terminal = stream.isatty()
 
     @property
+    @override
     def encoding(self) -> str:  # type: ignore[override] # a plain attribute in the typeshed
         return self._stream.encoding or "utf-8"
 
+    @override
     def isatty(self) -> bool:
         return self._stream.isatty()
 
+    @override
     def fileno(self) -> int:
         return self._stream.fileno()
 
+    @override
     def write(self, text: str) -> int:
         with self._ignoring_errors():
             self._stream.write(text)
         return len(text)
 
+    @override
     def flush(self) -> None:
         with self._ignoring_errors():
             self._stream.flush()
 
+    @override
     def close(self) -> None:
         """Leave the stream to its owner.
 

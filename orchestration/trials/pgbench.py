@@ -14,7 +14,7 @@ from copy import replace
 from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
-from typing import Final, NamedTuple, NoReturn
+from typing import Final, NamedTuple, NoReturn, override
 
 import psutil
 
@@ -115,6 +115,7 @@ class Options(NamedTuple):
 
 
 class _OptionParser(argparse.ArgumentParser):
+    @override
     def error(self, message: str) -> NoReturn:
         del message  # it may quote a secret
         raise UsageError(

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from copy import replace
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from orchestration.commands.advise.cost import result_of
 from orchestration.commands.advise.load import latency_at
@@ -63,6 +63,7 @@ class Breach(NamedTuple):
     quorums: set[int | None]
     finding: str
 
+    @override
     def __str__(self) -> str:
         return f"{literal(self.run)} did not meet {code(self.text)}: {literal(self.finding)}."
 

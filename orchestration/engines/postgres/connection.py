@@ -2,7 +2,7 @@
 
 import math
 import time
-from typing import Any, Final, cast
+from typing import Any, Final, cast, override
 
 import psycopg
 from psycopg.abc import PQGen
@@ -28,6 +28,7 @@ class Connection(psycopg.Connection[Any]):
 
     silence_limit_s = math.inf
 
+    @override
     def wait[T](self, gen: PQGen[T], *args: Any, **options: Any) -> T:
         return super().wait(self._limited(gen), *args, **options)
 

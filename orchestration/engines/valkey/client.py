@@ -4,7 +4,7 @@ import socket
 import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, override
 
 import redis
 from redis.backoff import NoBackoff
@@ -35,6 +35,7 @@ class _TlsConnection(redis.SSLConnection):
 
     tls: ssl.SSLContext
 
+    @override
     def _wrap_socket_with_ssl(self, sock: socket.socket) -> ssl.SSLSocket:
         return self.tls.wrap_socket(sock, server_hostname=self.host)
 

@@ -9,7 +9,7 @@ which costs the load generator more CPU time, unless it is a `PollableDriver`.
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from importlib import import_module
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, override
 from urllib.parse import SplitResult, urlsplit
 
 from orchestration.load.contract.passwords import has_password
@@ -71,6 +71,7 @@ class DriverError(Exception):
         self.definite = definite
         self.detail = detail
 
+    @override
     def __repr__(self) -> str:
         """What Locust's table of failures shows."""
         return f"{self.code}: {'had no effect' if self.definite else 'may have taken effect'}"

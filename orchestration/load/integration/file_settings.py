@@ -10,7 +10,7 @@ import os
 from argparse import Action
 from collections.abc import Sequence
 from functools import cache
-from typing import Any
+from typing import Any, override
 
 from locust.argument_parser import (
     LocustArgumentParser,
@@ -120,6 +120,7 @@ class ConfigFiles(LocustConfigParser):
         parser._config_file_parser = self  # noqa: SLF001 - Locust creates the parser
         parser.allow_abbrev = False  # or "--user 5" would get past `check_arguments`
 
+    @override
     def parse(self, stream: Any) -> Any:
         reserved = {name.lstrip("-") for action in _reserved() for name in action.option_strings}
         settings = super().parse(stream)

@@ -6,7 +6,7 @@ Both fill a `LoadPlan`, so that an invalid value gets the same message in both.
 import argparse
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import Field, fields
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from orchestration.compat import renamed
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan
@@ -82,6 +82,7 @@ def add_options(
 class _Chosen(argparse.Action):
     """Stores a value, and notes in ``is_NAME_chosen`` that it was given: it may be the default."""
 
+    @override
     def __call__(
         self,
         parser: argparse.ArgumentParser,
@@ -97,6 +98,7 @@ class _Chosen(argparse.Action):
 class _OldName(argparse.Action):
     """Stores the value of an option that was given by its old name, and notes the name."""
 
+    @override
     def __call__(
         self,
         parser: argparse.ArgumentParser,

@@ -5,7 +5,7 @@
 import math
 import time
 from collections.abc import Collection
-from typing import Any, Final
+from typing import Any, Final, override
 
 import gevent
 from gevent import Greenlet
@@ -49,12 +49,14 @@ class EvenDispatcher(UsersDispatcher):
     Users with a `fixed_count` take no arrivals, so they come on top of the requested number.
     """
 
+    @override
     def new_dispatch(
         self, target_user_count: int, spawn_rate: float, user_classes: Any = None
     ) -> None:
         fixed = sum(user.fixed_count for user in self._user_classes)
         super().new_dispatch(target_user_count + fixed, spawn_rate + fixed, user_classes)
 
+    @override
     def __next__(self) -> dict[str, dict[str, int]]:
         by_worker = super().__next__()
         workers = [*by_worker.values()]
