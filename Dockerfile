@@ -1,6 +1,6 @@
 # docker build .                 one node of the built-in store
 # docker build --target tool .   the quorumeter command
-FROM python:3.12-slim AS base
+FROM python:3.14-slim AS base
 
 ENV PYTHONUNBUFFERED=1 \
     PYTHONDONTWRITEBYTECODE=1 \

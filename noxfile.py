@@ -197,10 +197,12 @@ def install_servers(session: nox.Session) -> None:
         install_programs(session, name, *packages)
 
 
-def install_programs(session: nox.Session, name: str, *packages: str) -> None:
+def install_programs(
+    session: nox.Session, name: str, *packages: str, is_preferred: bool = False
+) -> None:
     """Gives the session programs from conda-forge, if a conda is installed.
 
-    Programs of the system come first on the PATH.
+    Programs of the system come first on the PATH, unless these are preferred.
     """
     conda = next(filter(None, map(shutil.which, CONDAS)), None)
     if conda is None or sys.platform == "win32":
@@ -213,7 +215,8 @@ def install_programs(session: nox.Session, name: str, *packages: str) -> None:
         command = (conda, "create", "--yes", "--quiet", "--prefix", str(folder), *source)
         session.run(*command, *packages, external=True, silent=True)
         stamp.write_text(wanted)
-    session.env["PATH"] = f"{session.env['PATH']}{os.pathsep}{programs_of(folder)}"
+    path = [str(session.env["PATH"]), str(programs_of(folder))]
+    session.env["PATH"] = os.pathsep.join(reversed(path) if is_preferred else path)
 
 
 def environment(extra: str) -> Path:
@@ -504,8 +507,8 @@ def pools(session: nox.Session) -> None:
     install_programs(session, "servers", *SERVERS["servers"])
     selected = collect(session, "tests/pools", *session.posargs).stdout
     on_node = ("node-postgres", "Knex", "TypeORM", "mysql2")
-    if any(name in selected for name in on_node) and not shutil.which("npm"):
-        install_programs(session, "nodejs", "nodejs=22")
+    if any(name in selected for name in on_node):
+        install_programs(session, "nodejs", "nodejs=26", is_preferred=True)
     hikaricp = ("default-jdk-headless", "libhikaricp-java")
     from_debian = {
         "HikariCP": (*hikaricp, "libpostgresql-jdbc-java"),

@@ -18,9 +18,9 @@ command -v wine x86_64-w64-mingw32-gcc >/dev/null || {
 }
 
 # Python, from conda-forge; on Linux its folders "lib" and "Lib" are two.
-micromamba create -y -q --platform win-64 -p "$folder/base" -c conda-forge --override-channels python=3.12
+micromamba create -y -q --platform win-64 -p "$folder/base" -c conda-forge --override-channels python=3.14
 rm -rf "$folder/base/lib"
-uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version 3.12 --only-binary :all: \
+uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version 3.14 --only-binary :all: \
     --require-hashes --target "$folder/base/Lib/site-packages" -r "$lock"
 
 # What Debian's Wine 8 lacks: three functions, keepalive options, and the random numbers of programs written in Rust.

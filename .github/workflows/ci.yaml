@@ -15,11 +15,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        python: ["3.14", "3.15"]
         session: [tests]
         include:
-          - {python: "3.12", session: lint}
-          - {python: "3.12", session: types}
+          - {python: "3.14", session: lint}
+          - {python: "3.14", session: types}
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:

@@ -158,6 +158,6 @@ def test_drill_follows_a_failover_and_finishes_on_sigterm(site, options):
 @pytest.mark.usefixtures("image")
 def test_build_without_a_target_is_still_the_small_node():
     built = docker("build", "--quiet", str(ROOT)).strip()
-    node, base = json.loads(docker("image", "inspect", built, "python:3.12-slim"))
+    node, base = json.loads(docker("image", "inspect", built, "python:3.14-slim"))
     assert node["Config"]["Cmd"] == ["python", "-m", "kv_app"]
     assert node["Size"] <= 1.05 * (base["Size"] + RELEASED_NODE_BYTES)

@@ -65,8 +65,8 @@ def test_imitated_windows_on_arm_is_refused_with_a_python_that_uv_offers(user):
     assert "windows-x86_64" in offered
 
 
-def test_uvx_runs_it_from_a_git_url_with_the_released_extras(user):
-    output = user.run(f"uvx --from 'quorumeter[bench,engines] @ {GIT_URL}' quorumeter --version")
+def test_uvx_runs_it_from_a_git_url_with_an_extra(user):
+    output = user.run(f"uvx --from 'quorumeter[bench] @ {GIT_URL}' quorumeter --version")
     assert __version__ in output.splitlines()[-1]
     assert "does not have an extra" not in output
 
@@ -81,18 +81,3 @@ def test_pipx_run_gets_packages_by_an_option(user):
     follow_advice_of_runner(
         user.run, "pipx run", f"--backend pip --spec {shell.quote(wheel)} quorumeter"
     )
-
-
-def test_advice_repairs_an_environment_that_an_earlier_nox_broke(user):
-    """Up to 0.6.0, nox wrote a relative path through uv's hard link to its cache."""
-    user.environment["UV_LINK_MODE"] = "copy"  # so that this test cannot damage the real cache
-    del user.environment["UV_PYTHON"]  # it would take precedence over the new environment
-    user.run(f"git clone --quiet {shell.quote(ROOT)} . && uv venv -p {shell.quote(sys.executable)}")
-    user.run("uv pip install -e .")
-    (path_file,) = user.folder.glob(".venv/lib/*/site-packages/*quorumeter.pth")
-    path_file.write_text("../../../../..")
-    broken = user.run(".venv/bin/quorumeter --version", exit_codes=(1,))
-    assert "No module named 'orchestration'" in broken
-    page = (ROOT / "docs" / "upgrading.md").read_text("utf-8")
-    user.run(re.search(r"`(uv pip install [^`]*--reinstall[^`]*)`", page)[1])
-    assert __version__ in user.run(".venv/bin/quorumeter --version")

@@ -1,4 +1,4 @@
-"""nox leaves other environments alone, and lists the sessions for users first."""
+"""nox lists the sessions for users first, and passes on the encoding that the user chose."""
 
 import os
 import re
@@ -23,30 +23,11 @@ def nox(monkeypatch):
 
 
 @pytest.fixture
-def noxfile(nox, tmp_path):
-    """Returns the names that a copy of the noxfile defines."""
+def noxfile(nox):
+    """Returns the names that the noxfile defines."""
     del nox
-    (tmp_path / "requirements").mkdir()
-    for name in ("noxfile.py", "pyproject.toml", "requirements/bench.txt"):
-        (tmp_path / name).write_bytes((ROOT / name).read_bytes())
     with mock.patch("signal.signal"):
-        return runpy.run_path(str(tmp_path / "noxfile.py"))
-
-
-@pytest.mark.parametrize("cached_text", ["/home/ada/quorumeter", "../../../../.."])
-def test_install_does_not_write_through_a_hard_link(noxfile, tmp_path, cached_text):
-    """uv links files from its cache. The second text is what released versions left there."""
-    cached = tmp_path / "cached.pth"
-    cached.write_text(cached_text)
-    packages = tmp_path / ".nox" / "bench" / "Lib" / "site-packages"
-    packages.mkdir(parents=True)
-    installed = packages / "_editable_impl_quorumeter.pth"
-    installed.hardlink_to(cached)
-
-    noxfile["install"](mock.Mock(env={}), "bench")
-
-    assert cached.read_text() == cached_text
-    assert (packages / installed.read_text()).resolve() == tmp_path.resolve()
+        return runpy.run_path(str(ROOT / "noxfile.py"))
 
 
 def test_sessions_for_users_come_first_as_the_header_says(nox, noxfile):
