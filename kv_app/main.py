@@ -152,8 +152,7 @@ def listen(settings: Settings) -> list[socket.socket]:
     except OSError as error:
         where = url_of(settings.host, settings.port)
         remedy = REMEDIES.get(error.errno or 0, "Choose another HOST.")
-        # Programs match this line: the current quorumeter by the code, released ones by the words
-        # before it.
+        # quorumeter recognizes the cause by this code.
         name = errno.errorcode.get(error.errno or 0)
         code = f" ({name})" if name else ""
         sys.exit(_fail(f"Cannot listen on {where}: {error.strerror}{code}. {remedy}"))

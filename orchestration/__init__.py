@@ -1,5 +1,1 @@
 """The tool: starts clusters and the load generator, analyzes the results, and reports them."""
-
-from orchestration.compat import imports
-
-imports.install()

@@ -169,7 +169,6 @@ def require(seal_quorum: SealQuorum, so_far: str, *, force: bool) -> tuple[BaseR
     if base is None or config is None:
         raise too_few(seal_quorum, Shortfall.NO_DATA, f"{refusal}.")
     if seal_quorum.shortfall is not None and not force:
-        # Released versions of quorumeter look for the words "use force".
         advice = "or use force to promote it anyway and accept the risk of data loss"
         raise too_few(seal_quorum, seal_quorum.shortfall, f"{refusal}, {advice}.")
     return base, config

@@ -23,8 +23,6 @@ STATISTICS = ("mean", "p50", "p95", "p99")
 # A percentile needs ten samples beyond it, in all trials together. With fewer it is biased low: the
 # p99 of 100 exponential response times is 9% too low, and that of 1,000 is 1% too low.
 SAMPLES_BEYOND = 10
-# The first version planned its trials for one.
-FIRST_SAMPLES_BEYOND = 1
 
 
 def level_of(statistic: str) -> Decimal | None:

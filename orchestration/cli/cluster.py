@@ -268,7 +268,6 @@ def predict(cluster: ClusterRequest, **chosen: Any) -> int:
     guarantees if nodes or whole zones fail. If no two nodes share a zone, you need not name zones.
     """
     from orchestration.commands import predict as predict_command
-    from orchestration.config.released_predict import without_engine
 
     typed = click.get_current_context().params
     if typed["place"]:
@@ -278,13 +277,7 @@ def predict(cluster: ClusterRequest, **chosen: Any) -> int:
             "--ack does not change the prediction, which includes only the time on the links. "
             "Measure the acknowledgment levels with `quorumeter sweep`."
         )
-    try:
-        spec, quorums = predict_command.modeled_cluster(cluster)
-    except UsageError as problem:
-        if typed["engine"] or typed["settings"] or typed["sizes"] or typed["acks"]:
-            raise
-        spec, quorums = predict_command.modeled_cluster(without_engine(cluster))
-        warn(f"The scenario's engine is ignored, because these options do not fit it. {problem}")
+    spec, quorums = predict_command.modeled_cluster(cluster)
     return predict_command.run(spec, quorums, **chosen)
 
 

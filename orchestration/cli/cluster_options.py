@@ -12,9 +12,8 @@ from typing import Any
 import click
 
 from orchestration.analysis.links import Link, leaders_zone
-from orchestration.cli.command import Option, old_words, warn
+from orchestration.cli.command import Option, warn
 from orchestration.cli.options import FILE, FOLLOWER_URL, FOLLOWERS, TARGET, Choice, Parsed
-from orchestration.compat.renamed import ENGINE_ALIASES
 from orchestration.config import limits, rehearsal
 from orchestration.config.cluster import (
     ACKS,
@@ -34,7 +33,7 @@ from orchestration.config.links import (
 )
 from orchestration.config.request import SweepRequest
 from orchestration.config.thresholds import Threshold
-from orchestration.engines.interface.registry import ENGINES
+from orchestration.engines.interface.registry import ENGINE_ALIASES, ENGINES
 from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.system.terminal import one_line, print_note
 from orchestration.text import series
@@ -122,7 +121,7 @@ def with_cluster(function: Callable[..., int]) -> Callable[..., int]:
         can_attach = "attach_url" in chosen
         cluster = ClusterRequest(**{name: chosen.pop(name) for name in FIELDS & chosen.keys()})
         if scenario is not None:
-            in_file = read_scenario(scenario, old_words())
+            in_file = read_scenario(scenario)
             click.get_current_context().meta[_SCENARIO] = replace(in_file, cluster=ClusterRequest())
             base = in_file.cluster
             if base.attach_url is not None and not can_attach:

@@ -1,4 +1,4 @@
-"""Extends click's commands with grouped and short help, examples, hidden aliases and hints.
+"""Extends click's commands with grouped and short help, examples and hints.
 
 The cloup library also groups options and commands, but importing it would make every command,
 including --help, start a quarter slower.
@@ -15,7 +15,6 @@ import click
 from click.core import ParameterSource
 
 from orchestration.cli import hints
-from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.engines.interface import registry
 from orchestration.errors import MEANINGS, UsageError
@@ -23,29 +22,23 @@ from orchestration.shell import quote
 from orchestration.system.terminal import print_problem
 from orchestration.text import series
 
-_OLD_WORDS: Final = f"{__name__}.old_words"
 # A longer option gets a line of its own, which leaves room for the descriptions.
 _TERM_WIDTH: Final = 21
 
 
 class Option(click.Option):
-    """An option that also accepts ``old_names``, which its help does not show."""
+    """An option with a row for --help, and a shorter one for -h."""
 
-    def __init__(self, *names: str, old_names: Sequence[str] = (), **settings: Any) -> None:
-        super().__init__([*names, *old_names], **settings)
-        self.old_names = old_names
-
-    @property
-    def shown_names(self) -> list[str]:
-        return [name for name in self.opts if name not in self.old_names]
+    def __init__(self, *names: str, **settings: Any) -> None:
+        super().__init__(names, **settings)
 
     @override
     def get_help_record(self, ctx: click.Context) -> tuple[str, str]:
-        return self._term(ctx, self.shown_names), self.help or ""
+        return self._term(ctx, self.opts), self.help or ""
 
     def get_short_record(self, ctx: click.Context) -> tuple[str, str]:
         """Return the row for -h: the first two names, and the first sentence."""
-        return self._term(ctx, self.shown_names[:2]), _first_sentence(self.help or "")
+        return self._term(ctx, self.opts[:2]), _first_sentence(self.help or "")
 
     def _term(self, ctx: click.Context, names: list[str]) -> str:
         shown = copy.copy(self)
@@ -169,7 +162,7 @@ class Command(click.Command):
     @property
     def shown_names(self) -> set[str]:
         """All names of options that the help shows."""
-        return {"--help"}.union(*(option.shown_names for option in self.options.values()))
+        return {"--help"}.union(*(option.opts for option in self.options.values()))
 
     @override
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
@@ -217,7 +210,6 @@ class Command(click.Command):
     @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         names = {name for param in self.params for name in param.opts}
-        args = renamed.arguments(args, names, ctx.meta.setdefault(_OLD_WORDS, {}))
         try:
             _, _, order = self.make_parser(ctx).parse_args(list(args))
         except click.NoSuchOption as problem:
@@ -367,20 +359,9 @@ def warn(message: str) -> None:
 
 
 def warn_of_unused_locustfile(locustfile: Path | None) -> None:
-    """Locust runs this file by default, but released scripts expect the built-in workload."""
+    """Locust runs this file by default, so a user of Locust may expect that."""
     if locustfile is None and Path("locustfile.py").is_file():
         warn("The built-in workload is used. To run your locustfile, add -f locustfile.py.")
-
-
-def old_words() -> dict[str, str]:
-    """Return the old names and values on the current command line, each with its new one."""
-    words: dict[str, str] = click.get_current_context().meta[_OLD_WORDS]
-    return words
-
-
-def warn_of_old_words(words: Mapping[str, str]) -> None:
-    if words:
-        warn(renamed.warning(words))
 
 
 def given_options() -> dict[str, str]:

@@ -79,7 +79,6 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
             Option(
                 "--follower-failures",
                 "further",
-                old_names=["--further"],
                 type=options.FOLLOWERS,
                 help="Number of followers that crash together with the leader. Acknowledged writes "
                 "can be lost unless k is greater than N. Default: 0.",
@@ -93,7 +92,6 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
             Option(
                 "--after-ack",
                 "is_aimed",
-                old_names=["--aimed"],
                 is_flag=True,
                 default=None,
                 help="Inject each fault right after a write is acknowledged, when data loss is "
@@ -260,7 +258,7 @@ _ACTIONS = {
     },
     terms={"Actions": _ACTIONS},
 )
-@click.argument("action", metavar="ACTION", type=Choice(_ACTIONS, hidden=["mend-disk"]))
+@click.argument("action", metavar="ACTION", type=Choice(_ACTIONS))
 @click.argument("name")
 def node(action: str, name: str) -> int:
     """Inject a fault into a node, or undo the fault.

@@ -56,20 +56,16 @@ class Parsed(click.ParamType[Any]):
 
 
 class Choice(click.Choice[str]):
-    """One of ``words``, in any spelling that `limits.canonical` knows.
+    """One of ``words``, in any spelling that `limits.canonical` knows."""
 
-    The ``hidden`` words are accepted too, but neither the help nor an error offers them.
-    """
-
-    def __init__(self, words: Iterable[str], hidden: Iterable[str] = ()) -> None:
+    def __init__(self, words: Iterable[str]) -> None:
         self._offered = limits.Choice(tuple(words))
-        super().__init__([*self._offered.words, *hidden])
+        super().__init__(self._offered.words)
 
     @override
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         del ctx
-        word = limits.canonical(value)
-        return word if word in self.choices else self._offered.parse(value, _name_of(param))
+        return self._offered.parse(value, _name_of(param))
 
     @override
     def get_metavar(self, param: click.Parameter, ctx: click.Context) -> str:
@@ -266,7 +262,7 @@ quiet = Option("--quiet", "is_quiet", is_flag=True, help="Do not print progress.
 locust_html = Option(
     "--locust-html/--no-locust-html",
     "has_locust_html",
-    default=True,  # as in the first release, whose users may look for the file
+    default=True,
     help="Keep or discard Locust's own report of each trial (locust.html, about 1 MB). "
     "Default: keep.",
 )

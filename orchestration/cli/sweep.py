@@ -18,10 +18,8 @@ from orchestration.cli.cluster_options import (
 from orchestration.cli.command import (
     Option,
     command,
-    old_words,
     refuse_beside_resume,
     warn,
-    warn_of_old_words,
     warn_of_unused_locustfile,
 )
 from orchestration.cli.options import Choice, Parsed
@@ -224,7 +222,6 @@ def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:
     if in_file.users and not request.users:
         advice = " To keep them, pass --users too." if request.custom.locustfile else ""
         warn(f"--rate replaces the scenario's users={in_file.users}.{advice}")
-    warn_of_old_words(old_words())
     request, warnings = with_environment(request, os.environ).without_unused()
     return warned(request, warnings + ignored_variables(request, os.environ))
 
@@ -233,7 +230,7 @@ def _combined(given: SweepRequest, in_file: SweepRequest) -> SweepRequest:
     request = given.over(in_file)
     cluster_options.warn_of_replaced_init(given.custom, in_file.custom)
     cluster_options.announce_application(request.custom)
-    # With an engine, --app keeps the defaults that it was released with.
+    # With an engine, --app has the general defaults.
     if request.custom.app is not None and request.cluster.engine is None:
         return replace(request, cluster=rehearsal.for_application(request.cluster))
     return request
@@ -375,7 +372,6 @@ def saturate(
     from orchestration.commands.saturate import command as saturate_command
     from orchestration.runner.output import OutputOptions
 
-    warn_of_old_words(old_words())
     shared = SweepRequest.from_options(
         {
             "cluster": warned(*cluster.with_one_ack()),

@@ -23,7 +23,6 @@ from orchestration.commands.compare.noise import (
     noise_floor_of,
 )
 from orchestration.commands.sweep.command import sweep_all
-from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.config.limits import format_duration
 from orchestration.config.request import DEFAULT_OUT, SweepRequest
@@ -182,7 +181,7 @@ def _warnings(runs: Sequence[Run], code: int) -> list[Caution]:
 
 
 def _to_json(floor: NoiseFloor) -> bytes:
-    """The content of the file, with fields for the first version, such as ``percent``."""
+    """Return the content of the file, which also has each deviation as ``percent``."""
     trials = floor.conditions["trials"]
     percent = {
         k: {
@@ -191,8 +190,9 @@ def _to_json(floor: NoiseFloor) -> bytes:
         }
         for k, deviation in floor.deviation.items()
     }
-    conditions = renamed.with_old_settings(floor.conditions)
-    return to_json({**asdict(floor), "conditions": conditions, "percent": percent})
+    fields = asdict(floor)
+    del fields["is_upper_bound"]  # never true of a new calibration
+    return to_json({**fields, "percent": percent})
 
 
 def _document(floor: NoiseFloor, warnings: Sequence[Caution]) -> Document:

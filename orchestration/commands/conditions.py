@@ -17,6 +17,7 @@ import msgspec
 from orchestration.analysis.links import Link, leaders_zone, same_links
 from orchestration.commands.drill.records import DrillRun, Setting
 from orchestration.commands.rehearsal.records import RehearsalManifest
+from orchestration.config.cluster_fields import clusters_of
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.identity import Identity, Relation, identify
@@ -271,9 +272,14 @@ def of_sweep(run: Run) -> RunConditions:
 
 def of_calibration(scenario: Mapping[str, Any]) -> RunConditions:
     """Return the conditions of a calibration, whose file has only the scenario of its first run."""
-    of_cluster = {name: scenario[name] for name in ("engine", "followers") if name in scenario}
-    with suppress(msgspec.ValidationError, TypeError, ValueError):  # the file was edited
-        manifest = msgspec.convert({"run": "", "scenario": scenario, **of_cluster}, Manifest)
+    of_cluster = {
+        "engine": scenario.get("engine", "local"),
+        "followers": scenario.get("followers", 0),
+    }
+    with suppress(AttributeError, TypeError, ValueError):  # the file was edited
+        clusters = msgspec.to_builtins(clusters_of(scenario, {}, ack="memory", **of_cluster))
+        fields = {"run": "", "scenario": scenario, "clusters": clusters, **of_cluster}
+        manifest = msgspec.convert(fields, Manifest)
         conditions = _of_settings(manifest)
         if "followers" in scenario:
             conditions = conditions.with_cluster(manifest.cluster)

@@ -8,13 +8,13 @@ from typing import Final, cast, get_args
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.analysis.links import Link, same_links
-from orchestration.compat.renamed import ENGINE_ALIASES
 from orchestration.config import limits
 from orchestration.config.links import followers_of
 from orchestration.config.target import engine_of, engines_of
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.address import scheme_of
 from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.registry import ENGINE_ALIASES
 from orchestration.engines.interface.spec import (
     NO_DELAY_MS,
     Ack,

@@ -104,7 +104,6 @@ SYNONYMS: Final[Mapping[str, str]] = {
     "remote_write": "memory",
     "on": "fsync",
     "remote_apply": "apply",
-    "mend-disk": "restore-disk",
     "lab": "seed",
 }
 """Other spellings of a choice, each with the word that is stored in run files."""
@@ -113,6 +112,10 @@ SYNONYMS: Final[Mapping[str, str]] = {
 def canonical(text: str) -> str:
     """Return the standard spelling of a choice: postgres for PostgreSQL."""
     return SYNONYMS.get(text.lower(), text.lower())
+
+
+def option_of(setting: str) -> str:
+    return f"--{setting.replace('_', '-')}"
 
 
 def shown_spelling(word: str) -> str:

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, Self
 
-from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.config.cluster import DEFAULT_FOLLOWERS, ClusterRequest
 from orchestration.config.cluster import FIELDS as CLUSTER_FIELDS
@@ -95,7 +94,7 @@ class SweepRequest:
 
     @property
     def is_read_whole(self) -> bool:
-        """Whether a scenario has a key that 0.7.0 refuses, so nobody relies on what it ignored."""
+        """Whether a scenario describes an application, so that every command takes more from it."""
         return self.custom.app is not None or self.requirements is not None
 
     @property
@@ -180,7 +179,7 @@ class SweepRequest:
             reason = "your workload chooses its own data and requests"
             ignored |= dict.fromkeys(limits.LOAD.keys() - {"arrivals"}, reason)
         warnings = [
-            f"{renamed.option_of(name)} is ignored, because {ignored[name]}."
+            f"{limits.option_of(name)} is ignored, because {ignored[name]}."
             for name in limits.LOAD
             if name in ignored and name in self.load
         ]

@@ -9,14 +9,13 @@ from typing import Literal, Self, get_args
 
 import msgspec
 
-from orchestration.compat import renamed
 from orchestration.config import limits
+from orchestration.config.cluster_fields import scenario_fields
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.spec import Ack, ClusterSpec
-from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan, LoadSettings
 from orchestration.load.contract.workload import YCSB
@@ -203,7 +202,7 @@ class Scenario(LoadSettings):
             limits.TOTAL_REQUESTS.check(self.total_requests, "TOTAL_WRITES")
         for name, limit in limits.LOAD.items():
             if (value := getattr(self, name)) is not None:
-                limit.check(value, renamed.option_of(name))
+                limit.check(value, limits.option_of(name))
 
     def _check_quick(self) -> None:
         if not self.is_quick:
@@ -227,10 +226,9 @@ class Scenario(LoadSettings):
     def as_dict(self) -> dict[str, object]:
         """Return the settings as they are stored in the manifest."""
         values = {field.name: getattr(self, field.name) for field in fields(self)}
-        values |= manifests.scenario_fields(values.pop("cluster"))
+        values |= scenario_fields(values.pop("cluster"))
         values["custom"] = msgspec.json.decode(msgspec.json.encode(self.custom))
-        plain = {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
-        return renamed.with_old_settings(plain)
+        return {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
 
     @classmethod
     def from_dict(cls, values: Mapping[str, object], cluster: ClusterSpec) -> Self:

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from orchestration.analysis.links import Link
-from orchestration.compat import renamed
 from orchestration.config import limits, requirements
 from orchestration.config.application import command_has_password, parse_command
 from orchestration.config.cluster import parse_acks, parse_engine
@@ -48,15 +47,9 @@ Read = Callable[[Any, str], Any]
 """Reads the value of a key; an error names the key."""
 
 
-def read_scenario(name_or_path: str, noted: dict[str, str] | None = None) -> SweepRequest:
-    """The request that a scenario file describes.
-
-    Args:
-        name_or_path: a path, or the name of a shipped scenario.
-        noted: receives each old name or value in the file, with the new one.
-    """
-    path, text = _find(name_or_path)
-    return _Reader(path, text, {} if noted is None else noted).request()
+def read_scenario(name_or_path: str) -> SweepRequest:
+    """The request that a scenario file describes, given its path or the name of a shipped one."""
+    return _Reader(*_find(name_or_path)).request()
 
 
 def shipped_scenarios() -> list[str]:
@@ -240,10 +233,9 @@ KEYS: Mapping[str, tuple[str, Read]] = {
 class _Reader:
     """Turns one file into a request; errors name the line of the key."""
 
-    def __init__(self, path: str, text: str, noted: dict[str, str]) -> None:
+    def __init__(self, path: str, text: str) -> None:
         self._path = path
         self._text = text
-        self._noted = noted
         folder = Path(path).parent
         self._keys: Mapping[str, tuple[str, Read]] = {
             **KEYS,
@@ -291,7 +283,7 @@ class _Reader:
         if _DEEP_KEY.search(self._text):
             raise UsageError(f"{self._path} has a key with more than 200 dotted parts.")
         try:
-            return _parse(self._text, self._noted)
+            return _parse(self._text)
         except (ValueError, RecursionError) as problem:  # also a huge number, or deep nesting
             hint = " Strings must be in quotes." if "statement" in str(problem) else ""
             raise UsageError(f"{self._path} is not valid TOML: {problem}.{hint}") from problem
@@ -350,18 +342,15 @@ class _Reader:
         def is_defined_by(number: int) -> bool:
             for end in range(number, 0, -1):
                 with suppress(ValueError):  # the part ends within a value of several lines
-                    return is_defined(_parse("\n".join(lines[:end]), {}))
+                    return is_defined(_parse("\n".join(lines[:end])))
             return False
 
         return bisect.bisect_left(range(len(lines)), True, key=is_defined_by)  # noqa: FBT003
 
 
-def _parse(text: str, noted: dict[str, str]) -> dict[str, Any]:
-    """The settings of a file by their current keys, such as ``sweep.k``."""
-    values = tomllib.loads(text)
-    if isinstance(load := values.get("load"), dict):
-        values["load"] = renamed.settings(load, noted=noted)
-    return dict(_by_key(values))
+def _parse(text: str) -> dict[str, Any]:
+    """The settings of a file by their keys, such as ``sweep.k``."""
+    return dict(_by_key(tomllib.loads(text)))
 
 
 def _by_key(values: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:

@@ -53,7 +53,7 @@ def _caveats(trials: Sequence[TrialRow]) -> Iterator[Reason]:
     yield from _few_samples(trials)
     model = model_of(trials[0])
     if worst_status(trials) == "ok":
-        # An ok trial can have a long lag after a stall, or if an old version measured it.
+        # An ok trial can have a long lag, for example after a stall.
         wait_ms = 0.0 if isinstance(model, str) else model.mean_ms
         lags = (excessive_send_lag(row.send_delay_ms, row.headline_ok, wait_ms) for row in trials)
         yield from filter(None, lags)
@@ -83,7 +83,7 @@ def _missing(trials: Sequence[TrialRow]) -> list[Note]:
 
 
 def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
-    """Yield a caveat on results of the first version, which required fewer samples."""
+    """Yield a caveat on results of trials that were planned for fewer samples."""
     samples = samples_of(trials)
     doubtful = [
         name

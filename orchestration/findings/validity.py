@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple, get_args
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import (
-    FIRST_SAMPLES_BEYOND,
+    SAMPLES_BEYOND,
     STATISTICS,
     describe_ms,
     level_of,
@@ -90,10 +90,11 @@ def samples_of(trials: Sequence[TrialRow]) -> int:
 def samples_needed(trials: Sequence[TrialRow], name: str) -> int:
     """Return how many samples a statistic requires, in all these trials together.
 
-    Trials of the first version keep its smaller numbers, so that published results stay valid.
+    Trials that were planned for fewer samples keep that number, so published results stay valid.
     """
-    is_first = name in STATISTICS and any(row.is_of_first_version for row in trials)
-    return samples_for(name, FIRST_SAMPLES_BEYOND) if is_first else samples_for(name)
+    if name not in STATISTICS:
+        return samples_for(name)
+    return samples_for(name, min((row.samples_beyond for row in trials), default=SAMPLES_BEYOND))
 
 
 def has_enough_samples(trials: Sequence[TrialRow], name: str) -> bool:
@@ -242,8 +243,8 @@ def model_of(row: TrialRow) -> QuorumWait | str:
             "There is no predicted latency, because the model assumes one message per write, and "
             f"the links carried {messages:.2f} messages per write."
         )
-    # Only the writes of a single process are evenly spaced. Old runs have the workload "".
-    rate = row.rate if row.workload in {"", "writes"} and row.processes == 1 else None
+    # Only the writes of a single process are evenly spaced.
+    rate = row.rate if row.workload == "writes" and row.processes == 1 else None
     links = row.links or None
     if links is None and row.delay_ms:
         links = same_links(row.followers, row.delay_ms)

@@ -96,7 +96,7 @@ def workload(manifest: Manifest) -> str:
     """Return "the locustfile shop.py against http://shop", or "the built-in workload writes"."""
     custom = manifest.custom
     if custom is None:
-        return f"the built-in workload {shown_spelling(manifest.settings.workload or 'writes')}"
+        return f"the built-in workload {shown_spelling(manifest.settings.workload)}"
     if custom.kind == "pgbench":
         return f"the pgbench script {custom.name}"
     if custom.host:

@@ -12,10 +12,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import replace
 from itertools import accumulate, pairwise
 from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from orchestration.histories.operation import (
-    LEAST_STEPS,
     STEPS_PER_OPERATION,
     Budget,
     Key,
@@ -37,25 +36,16 @@ from orchestration.histories.order import check_order
 _SHRINKING_STEPS = 200_000
 
 
-class _RegisterFields(NamedTuple):
+class RegisterFindings(NamedTuple):
+    """The result of `check_register`."""
+
     verdict: Verdict  # violated if any key is, else unknown if any is
     reads: int  # how many reads were checked
     violated: Sequence[Key]  # keys that are not linearizable
     undecided: Sequence[Key]  # keys for which the budget was too small
     witness: Witness | None  # why the first violated key is violated
-
-
-class RegisterFindings(_RegisterFields):
-    """The result of `check_register`.
-
-    Released programs unpack it into five values, so further fields are only attributes.
-    """
-
-    compared: int = 0  # how many compare-and-sets succeeded: each saw a value, as a read does
-    steps: int = LEAST_STEPS  # the budget
-
-    def _asdict(self) -> dict[str, Any]:
-        return super()._asdict() | {"compared": self.compared, "steps": self.steps}
+    compared: int  # how many compare-and-sets succeeded: each saw a value, as a read does
+    steps: int  # the budget
 
 
 def check_register(operations: Iterable[Operation], steps: int | None = None) -> RegisterFindings:
@@ -85,9 +75,7 @@ def check_register(operations: Iterable[Operation], steps: int | None = None) ->
     violated, undecided = keys_by_verdict[Verdict.VIOLATED], keys_by_verdict[Verdict.UNKNOWN]
     verdict = Verdict.UNKNOWN if undecided else Verdict.VALID
     verdict = Verdict.VIOLATED if violated else verdict
-    findings = RegisterFindings(verdict, reads, violated, undecided, first_witness)
-    findings.compared, findings.steps = compared, steps
-    return findings
+    return RegisterFindings(verdict, reads, violated, undecided, first_witness, compared, steps)
 
 
 def _check_key(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict, Witness | None]:

@@ -17,7 +17,6 @@ from locust.env import Environment
 from locust.exception import RescheduleTask
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
-from orchestration.load.contract import user_folders
 from orchestration.load.contract.rehearsal import ATTEMPTS, REHEARSAL_VARIABLE
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.drivers.pool import CONNECTIONS
@@ -162,9 +161,6 @@ class _Participant:
 
     def _start(self) -> None:
         self._client.pool.set_limit(self._run.share.count)
-        if not user_folders.is_handed_over():
-            # In Locust itself, an open loop skips classes without tasks, as in released versions.
-            self._users = [user for user in self._users if user.tasks] or self._users
         for user in self._users:
             user._client = self._client  # noqa: SLF001 - hidden from locustfiles
             user.on_start()

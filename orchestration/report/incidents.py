@@ -23,7 +23,7 @@ from orchestration.trials.evidence import has_many_errors
 
 MOST_NAMED: Final = 3
 NAME_CHARACTERS: Final = 60
-# Older versions recorded no stalls. They show as a p99 of this many times the uncorrected p99.
+# A stall that was not recorded shows as a p99 of this many times the uncorrected p99.
 STALL_RATIO: Final = 2.0
 MOST_UNMEASURED: Final = 10
 MIX_TOLERANCE: Final = 0.05

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from orchestration.config import limits
+from orchestration.config.cluster_fields import manifest_fields
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
 from orchestration.config.scenario import PlannedTrial, Scenario, records_bytes, written_bytes
 from orchestration.engines.interface.context import ClusterContext
@@ -19,7 +20,6 @@ from orchestration.engines.interface.unknown import (
     UNKNOWN_ACK,
 )
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.report import charts
 from orchestration.runner import custom
@@ -162,7 +162,7 @@ def begin(
     details = {
         "schema": SCHEMA,
         "scenario": scenario.as_dict(),
-        **manifests.cluster_fields(scenario.cluster),
+        **manifest_fields(scenario.cluster),
         "seed": scenario.seed,
         "ack": UNKNOWN_ACK,
         "leader_url": "",

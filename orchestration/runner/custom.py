@@ -29,7 +29,7 @@ from orchestration.input_files import INIT_SCRIPT, FileKind, read_chunks, why_un
 from orchestration.load.contract.locustfile import URL_VARIABLE, Locustfile, UserClass
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.runner.clusters import differing_option
-from orchestration.runner.released_init import UsedObjects, used_objects
+from orchestration.runner.init_objects import UsedObjects, used_objects
 from orchestration.system.network import HOST, is_same_port
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import series

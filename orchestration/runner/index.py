@@ -22,6 +22,8 @@ from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, ESTIMATE, REHEARSAL, SATURATE, run_type_name, to_json
 from orchestration.runs.latest import LATEST_NAME
+from orchestration.runs.migration.results import migrate_summary
+from orchestration.runs.records import read_manifest
 from orchestration.system.files import replace_file, with_remedies
 from orchestration.system.messages import print_unbroken
 from orchestration.system.terminal import make_console, one_line, print_json, print_note, print_path
@@ -33,7 +35,7 @@ MARK = "Written by quorumeter runs"
 MANIFESTS = ("*/manifest.json", "*/*/manifest.json", "*/*/*/manifest.json")
 # The results of commands that join several runs.
 JOINED = {"advise": "advice/advice.json", "compare-engines": "engines/engines.json"}
-# By verdict, or by the class of a status on a page; the first version used verdicts as classes.
+# By verdict, or by the class of a status on a page.
 TONES: dict[str, Tone] = {
     "valid": "good",
     "violated": "bad",
@@ -42,7 +44,7 @@ TONES: dict[str, Tone] = {
     "good": "good",
     "bad": "bad",
 }
-# The top line of a report has this form in every released version.
+# The top line of a report has this form whichever version wrote it.
 _JUDGEMENT = re.compile(r' · ([^·]*?):? <span class="(\w+)">(.*?)</span>')
 _IMPLIED_NAMES = {"measurement", "result", "status", "verdict"}
 _TIMESTAMP = re.compile(r"\d{8}T\d{6}Z")
@@ -204,7 +206,7 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
         text = read_bytes(path.with_name("summary.md"), RUN_DOCUMENT).decode()
         yield {"sentence": sentence_of(text.replace("\r\n", "\n"))}
         return
-    manifest = read_json(path, RUN_DOCUMENT)
+    manifest = read_manifest(path.parent)
     status = manifest["status"]
     yield {
         "started_at": manifest["started_at"],
@@ -217,29 +219,20 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
     if kind == ESTIMATE:  # only a valid one is stored
         yield {"sentence": manifest["estimate"]["sentence"], "verdict": "valid"}
     elif results.exists():
-        summary = read_json(results, RUN_DOCUMENT)
+        summary = migrate_summary(read_json(results, RUN_DOCUMENT, dict[str, Any]))
         yield {
             "sentence": summary["headline" if "headline" in summary else "sentence"],
             "doubt": summary.get("doubt"),
             **({} if kind in {DRILL, REHEARSAL} else _figures(summary)),  # these have one k
         }
         if summary["verdict"] == "violated":
-            is_expected = status == "complete" and _is_loss_expected(summary)
+            is_expected = status == "complete" and summary.get("is_loss_expected", False)
             yield {"verdict": "violated", "is_loss_expected": is_expected}
         elif status == "complete":
             is_decided = (
                 summary.get("result") in {None, "passed"} or summary["verdict"] == "breached"
             )
             yield {"verdict": summary["verdict" if is_decided else "result"]}
-
-
-def _is_loss_expected(summary: dict[str, Any]) -> bool:
-    """Whether a chaos run lost data only at a k that was too small for its faults."""
-    if "is_loss_expected" in summary:
-        return bool(summary["is_loss_expected"])
-    quorums = summary.get("goods", ())  # of version 0.2.0 or earlier
-    losing = [quorum["k"] for quorum in quorums if quorum["verdict"] != "valid"]
-    return 0 < len(losing) < len(quorums) and max(losing) <= summary.get("most_taken", -1)
 
 
 def _figures(summary: dict[str, Any]) -> dict[str, Any]:

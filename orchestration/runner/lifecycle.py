@@ -25,12 +25,12 @@ from orchestration.engines.base.programs import find_programs
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import CleanupError, ExitCode, QuorumeterError, UsageError
-from orchestration.input_files import RUN_DOCUMENT, read_bytes
 from orchestration.runner.index import write_index
 from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.output import OutputOptions, report_run
-from orchestration.runs.folder import RunFolder, create_run_folder, timestamp
-from orchestration.runs.records import RunHeader, read_manifest
+from orchestration.runs.folder import RunFolder, create_run_folder, read_stored_manifest, timestamp
+from orchestration.runs.migration import FORMAT
+from orchestration.runs.records import RunHeader
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.machine import machine, versions
@@ -47,8 +47,8 @@ class ActiveRun:
     """A run that this process is measuring.
 
     Attributes:
-        manifest: the content of ``manifest.json``. It is a dict so that a resumed run keeps the
-            fields that this version does not know.
+        manifest: the content of ``manifest.json``, without any migration. It is a dict so that a
+            resumed run keeps the fields that this version does not know.
         warnings: sentences that are added to the run's message, however it ends.
         cleanup_error: the message of a `CleanupError`, which outranks the run's results.
     """
@@ -92,7 +92,11 @@ class ActiveRun:
             machine=machine(),
             started_at=timestamp(started_at),
         )
-        common = {"kind": run_type, "clusters": msgspec.to_builtins(list(clusters))}
+        common = {
+            "format": FORMAT,
+            "kind": run_type,
+            "clusters": msgspec.to_builtins(list(clusters)),
+        }
         return cls(out, {**details, **msgspec.to_builtins(header), **common})
 
     @classmethod
@@ -104,10 +108,10 @@ class ActiveRun:
         """
         folder = RunFolder(path.resolve(), path.resolve().parents[1])
         try:
-            manifest = json.loads(read_bytes(folder.path / "manifest.json", RUN_DOCUMENT))
+            manifest = read_stored_manifest(folder.path)
             recorded = {**manifest["machine"], **manifest["versions"]}
             manifest["resumed_at"] = [*manifest.get("resumed_at", ()), timestamp(now())]
-        except (OSError, ValueError, LookupError, TypeError, RecursionError) as problem:
+        except (OSError, ValueError, LookupError, TypeError) as problem:
             raise UsageError(
                 f"{path} cannot be resumed: its manifest.json is incomplete or unreadable "
                 f"({problem}). Start a new run."
@@ -123,7 +127,7 @@ class ActiveRun:
     @classmethod
     def load(cls, path: Path) -> Self:
         """Return the run in a folder, only to `record` how it ended."""
-        return cls(RunFolder(path, path.parent.parent), read_manifest(path))
+        return cls(RunFolder(path, path.parent.parent), read_stored_manifest(path))
 
     @property
     def times_resumed(self) -> int:
@@ -206,7 +210,7 @@ def _check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:
     """Refuse to resume a run on another machine, or with other versions of the software.
 
     Args:
-        recorded: the machine and the versions in the run's manifest. A field that an old manifest
+        recorded: the machine and the versions in the run's manifest. A field that the manifest
             lacks is unknown, not different.
     """
     current = {**machine(), **versions()}

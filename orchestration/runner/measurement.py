@@ -14,7 +14,6 @@ import msgspec
 from orchestration.analysis.catch_up import mean_catch_up_ms
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
-from orchestration.compat import renamed
 from orchestration.config.scenario import BURN_IN, PlannedTrial, Scenario
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import (
@@ -329,7 +328,6 @@ class Measurement:
 
     def keep(self, row: TrialRow) -> None:
         append_row(self._folder.rows, row)
-        renamed.link_rows(self._folder.rows)
         self.trials_done += 1
         self.forecast.finish(row.k)
 

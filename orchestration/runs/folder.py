@@ -4,13 +4,14 @@ import shutil
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
-from orchestration.compat import renamed
 from orchestration.config.scenario import PlannedTrial
 from orchestration.input_files import RUN_DOCUMENT, read_json
+from orchestration.runs.migration.manifests import kind_of
+from orchestration.runs.migration.records import file_of_trials
 from orchestration.system.files import suggesting
 
 RunStatus = Literal["running", "complete", "interrupted", "failed"]
@@ -52,7 +53,7 @@ class RunFolder:
     @property
     def rows(self) -> Path:
         """A row per trial."""
-        return renamed.rows_path(self.path)
+        return trials_path(self.path)
 
     @property
     def set_aside(self) -> Path:
@@ -130,23 +131,25 @@ def timestamp(now: datetime) -> str:
     return now.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def run_type_name(run_dir: Path) -> str:
-    """Return the type of the run in a folder; "sweep" if its manifest names none.
+def trials_path(run_dir: Path) -> Path:
+    return file_of_trials(run_dir / "trials.jsonl")
 
-    In the first version, a saturate run had an objective instead.
-    """
+
+def read_stored_manifest(run_dir: Path) -> dict[str, Any]:
+    """Return a manifest as it is stored, to write it again. Others use `records.read_manifest`."""
+    manifest: dict[str, Any] = read_json(run_dir / "manifest.json", RUN_DOCUMENT, dict[str, Any])
+    return manifest
+
+
+def run_type_name(run_dir: Path) -> str:
+    """Return the type of the run in a folder, even of a damaged one; "sweep" if it is unknown."""
     try:
-        manifest = read_json(run_dir / "manifest.json", RUN_DOCUMENT, dict)
+        return kind_of(read_stored_manifest(run_dir))
     except OSError, msgspec.MsgspecError:
         return SWEEP
-    goal = manifest.get("saturation")
-    if isinstance(goal, dict) and isinstance(goal.get("objective"), str):
-        return SATURATE
-    return str(manifest.get("kind", SWEEP))
 
 
 def to_json(value: object) -> bytes:
     """Serialize; values without a JSON form become text."""
-    plain = msgspec.json.decode(msgspec.json.encode(value, enc_hook=str))
-    text = msgspec.json.encode(renamed.with_old_names_within(plain))
+    text = msgspec.json.encode(value, enc_hook=str)
     return msgspec.json.format(text, indent=2) + b"\n"

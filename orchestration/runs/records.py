@@ -6,6 +6,7 @@ Unknown fields are ignored, so that an older version can make the report of a ne
 import codecs
 import csv
 import math
+from collections.abc import Mapping
 from copy import replace
 from functools import cached_property
 from pathlib import Path
@@ -16,19 +17,16 @@ from msgspec.structs import force_setattr
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
-from orchestration.compat import renamed
+from orchestration.analysis.stats import SAMPLES_BEYOND
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.scenario import PlannedTrial
 from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
-from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.input_files import (
-    RUN_DOCUMENT,
     RUN_RECORDS,
     decode_json,
-    read_json,
     read_lines,
     why_unreadable,
 )
@@ -36,8 +34,16 @@ from orchestration.load.contract.behavior import Behavior, Mix
 from orchestration.load.contract.first_failures import FirstFailure
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from orchestration.load.contract.tasks import Tasks
-from orchestration.runs import released_reasons
-from orchestration.runs.folder import LOCUST_PAGE, SCHEMA, SET_ASIDE_FILE, RunStatus
+from orchestration.runs.folder import (
+    LOCUST_PAGE,
+    SCHEMA,
+    SET_ASIDE_FILE,
+    RunStatus,
+    read_stored_manifest,
+    trials_path,
+)
+from orchestration.runs.migration.manifests import migrate_manifest
+from orchestration.runs.migration.records import migrate_trial
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
@@ -179,7 +185,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         uncorrected_samples: the number of requests behind ``uncorrected_ms``.
         open_at_start, open_at_end: the requests in flight at the start and the end of that period.
         errors: its failed requests, by error code.
-        measured_s: the length of that period; None in runs of versions that did not record it.
+        measured_s: the length of that period; None if the run did not record it.
         offered_rate, achieved_rate: scheduled and successful requests per second.
         generator_cpu_share: the fraction of one core that the busiest load generator process used.
         generator_lag_ms: the p99 lag of the load generator's event loop.
@@ -213,7 +219,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         reason_code: the reason for programs, as a code from ``orchestration/runs/reasons.py``.
         reason_values: the values of that code. Both are empty if the status is ``ok``.
         engine_settings: from the manifest, such as "synchronous_standbys=FIRST".
-        is_of_first_version: whether the first version measured it, which needed fewer samples.
+        samples_beyond: how many samples beyond a percentile the trials were planned for.
         is_derived: whether a quick sweep computed it from the trial at k=0.
     """
 
@@ -224,7 +230,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     attempt: int = 1
     ack: str = ""
     kind: str = ""
-    workload: str = ""
+    workload: str = "writes"
     operation: str = WRITE
     engine: str = "local"
     arrivals: str = "constant"
@@ -281,7 +287,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     reason_code: str = ""
     reason_values: dict[str, Value] = {}
     engine_settings: tuple[str, ...] = ()
-    is_of_first_version: bool = False
+    samples_beyond: Annotated[int, msgspec.Meta(gt=0)] = SAMPLES_BEYOND
     is_derived: bool = False
 
     @property
@@ -340,7 +346,7 @@ class Settings(msgspec.Struct, frozen=True):
     thresholds: list[str] = []
     acks: list[str] = []
     quorums: list[int] = []
-    workload: str = ""
+    workload: str = "writes"
     rate_per_s: float | None = None
     duration_s: float | None = None
     record_count: int | None = None
@@ -434,7 +440,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     label: str = ""
     command: list[str] = []
     scenario: dict[str, Any] = {}
-    clusters: tuple[ClusterSpec, ...] = ()
+    clusters: Annotated[tuple[ClusterSpec, ...], msgspec.Meta(min_length=1)]
     seed: int | None = None
     engine: str = "local"
     followers: int = 0
@@ -467,15 +473,6 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     def __post_init__(self) -> None:
         _ = self.settings  # a damaged scenario must fail while the file is read
-        if not self.clusters:
-            clusters = manifests.clusters_of_sweep(
-                self.scenario,
-                self.attach,
-                engine=self.engine,
-                followers=self.followers,
-                ack=self.ack,
-            )
-            force_setattr(self, "clusters", clusters)
 
     @cached_property
     def settings(self) -> Settings:
@@ -511,7 +508,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
 
 class TrialSecond(msgspec.Struct, frozen=True):
-    """A line of ``timeline.csv``; earlier versions wrote no p95."""
+    """A line of ``timeline.csv``. Its p95 is NaN if the run did not record one."""
 
     trial: str
     k: int
@@ -588,7 +585,8 @@ def read_run(run_dir: Path) -> Run:
             truncated last line), or of a newer schema.
     """
     try:
-        manifest = msgspec.convert(read_manifest(run_dir), Manifest)
+        values = read_manifest(run_dir)
+        manifest = msgspec.convert(values, Manifest)
     except FileNotFoundError as error:
         raise UnreadableRunError(
             f"{run_dir} has no manifest.json. Specify the folder of a run, "
@@ -603,8 +601,8 @@ def read_run(run_dir: Path) -> Run:
             f"{run_dir} has schema {manifest.schema}, but this version of quorumeter reads only "
             f"schemas up to {SCHEMA}. Upgrade quorumeter to open the run."
         )
-    rows, lost_line = _read_rows(renamed.rows_path(run_dir))
-    set_aside, _ = _read_rows(run_dir / SET_ASIDE_FILE)
+    rows, lost_line = _read_rows(trials_path(run_dir), values)
+    set_aside, _ = _read_rows(run_dir / SET_ASIDE_FILE, values)
     settings = manifest.cluster.assignments
     rows = [replace(row, engine_settings=settings) for row in rows]
     timeline = _read_timeline(run_dir / "timeline.csv")
@@ -624,28 +622,27 @@ def _read_timeline(path: Path) -> list[TrialSecond]:
 
 
 def read_manifest(run_dir: Path) -> dict[str, Any]:
-    """Return the manifest in this folder with all its fields, by their current names."""
-    values = read_json(run_dir / "manifest.json", RUN_DOCUMENT)
-    return msgspec.convert(renamed.manifest(values), dict[str, Any])
+    """Return the manifest in this folder with all its fields, in the current format."""
+    return migrate_manifest(read_stored_manifest(run_dir))
 
 
-def _read_rows(path: Path) -> tuple[list[TrialRow], bool]:
+def _read_rows(path: Path, manifest: Mapping[str, Any]) -> tuple[list[TrialRow], bool]:
     try:
-        return _parse_rows(path)
+        return _parse_rows(path, manifest)
     except FileNotFoundError:
         return [], False
     except OSError as error:
         raise _unreadable(path, error) from error
 
 
-def _parse_rows(path: Path) -> tuple[list[TrialRow], bool]:
+def _parse_rows(path: Path, manifest: Mapping[str, Any]) -> tuple[list[TrialRow], bool]:
     """Return the rows, and whether the last line was truncated."""
     lines = read_lines(path, RUN_RECORDS)
     numbered = ((number, line) for number, line in enumerate(lines, 1) if line.strip())
     rows: list[TrialRow] = []
     for number, line in numbered:
         try:
-            row = msgspec.convert(renamed.row(decode_json(line)), TrialRow)
+            row = msgspec.convert(migrate_trial(decode_json(line), manifest), TrialRow)
             rows.append(_with_current_reason(row))
         except msgspec.ValidationError as error:
             raise UnreadableRunError(
@@ -665,7 +662,7 @@ def _with_current_reason(row: TrialRow) -> TrialRow:
     """Return the row with a reason code that this version knows, and this version's wording."""
     if not row.reason and not row.reason_code:
         return row
-    cause = row.cause if row.reason_code else released_reasons.translate(row.reason)
+    cause = row.cause
     try:
         text = cause.describe(row.engine)
     except KeyError:  # a newer version wrote a code or values that this one does not know

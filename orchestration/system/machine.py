@@ -12,7 +12,7 @@ import psutil
 
 from orchestration.system.cores import physical_cores, usable_cores
 
-# hdrhistogram is optional, and is listed because released manifests have it.
+# hdrhistogram is optional, and is listed for programs that read the stored histograms with it.
 _PACKAGES = ("quorumeter", "fastapi", "hdrhistogram", "httpx", "locust", "uvicorn", "uvloop")
 MACHINE_ID = Path("/etc/machine-id")
 # The control groups of this process, and where their files are; see cgroups(7).

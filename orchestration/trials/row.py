@@ -12,9 +12,9 @@ import msgspec
 from orchestration.analysis.links import Link, links_per_follower, same_links
 from orchestration.analysis.stats import delayed, describe_ms
 from orchestration.analysis.wait import QuorumWait
-from orchestration.compat import renamed
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.scenario import PlannedTrial, Scenario
+from orchestration.engines.interface.registry import engine_field
 from orchestration.engines.interface.status import ClusterInfo
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.workload import YCSB
@@ -28,7 +28,7 @@ from orchestration.trials.watch import Observations
 # An event loop rounds its timeouts up to whole milliseconds, so up to one is not lag.
 LOOP_TIMER_MS = 1.0
 # Fields of a `TrialRow` that are filled in when it is read, and those that are stored only if set.
-_UNSTORED = ("engine_settings", "is_of_first_version", "is_derived")
+_UNSTORED = ("engine_settings", "samples_beyond", "is_derived")
 _OPTIONAL = (
     "quorum_setting",
     "round_trip_ms",
@@ -125,7 +125,7 @@ def trial_row(
         ack=facts.ack,
         kind=trial.ack,
         operation=headline,
-        engine=renamed.engine_field(scenario.cluster.engine, scenario.cluster.place),
+        engine=engine_field(scenario.cluster),
         block=trial.block,
         attempt=trial.attempt,
         k=trial.k,
@@ -299,7 +299,7 @@ def append_row(path: Path, row: TrialRow) -> None:
     if row.catch_up_ms is None:
         del fields["catch_up_ms"]
     with path.open("a", encoding="utf-8") as file:
-        file.write(json.dumps(renamed.with_old_names(fields), allow_nan=False) + "\n")
+        file.write(json.dumps(fields, allow_nan=False) + "\n")
 
 
 def _receive_delay(result: TrialResult, machine: MachineUse) -> TrialLatency:

@@ -69,7 +69,7 @@ def test_postgres_from_up_to_down(tool, state, require_server, tmp_path):
     password = password_file.read_text().strip()
     assert {stat.S_IMODE(path.stat().st_mode) for path in (password_file, state.path)} == {0o600}
     assert password not in json.dumps(up) + state.path.read_text()
-    assert "A cluster runs already" in refuse(tool, "up")
+    assert "A background cluster is already running" in refuse(tool, "up")
 
     succeed(tool, "node", "freeze", "follower1")
     assert "follower1 is frozen" in refuse(tool, "status")

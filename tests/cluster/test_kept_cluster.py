@@ -54,7 +54,7 @@ def test_of_two_up_at_once_one_keeps_a_cluster(tool):
         outcomes = [(process, process.communicate(timeout=60)[0]) for process in (first, second)]
     assert sorted(process.returncode for process, _ in outcomes) == [0, 2]
     [told] = [text for process, text in outcomes if process.returncode]
-    assert "is using this cluster" in told or "A cluster runs already" in told
+    assert "is using this cluster" in told or "A background cluster is already running" in told
     assert len(tool.processes("kv_app")) == 2
     assert tool.run("down").returncode == 0
     tool.assert_nothing_left()
@@ -68,7 +68,7 @@ def test_nodes_of_an_up_that_was_killed_are_stopped_by_down(tool):
         up.wait()
     down = tool.run("down")
     assert down.returncode == 0, down.stderr
-    assert "Ended 6 of 6 nodes" in down.stdout
+    assert "Stopped 6 of 6 nodes" in down.stdout
     tool.assert_nothing_left()
 
 
@@ -141,7 +141,7 @@ def test_other_commands_know_the_cluster_of_web_until_it_ends(tool):
         assert len(tool.processes("kv_app")) == 2
         assert tool.run("up", "--followers", "0").returncode == 0
         assert len(json.loads(tool.run("status", "--json").stdout)["nodes"]) == 1
-        assert "Ended 1 of 1 node" in tool.run("down").stdout
+        assert "Stopped 1 of 1 node" in tool.run("down").stdout
         process.terminate()
         process.communicate(timeout=30)
     tool.assert_nothing_left()

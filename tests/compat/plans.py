@@ -1,7 +1,7 @@
 """Finds the cluster and the load of a command line, without starting or contacting a server.
 
-This module runs on today's code and on that of every released version, so it finds the tool's
-functions by name.
+This module runs on today's code and on that of the baseline, so it finds the tool's functions by
+name.
 """
 
 import io
@@ -10,26 +10,16 @@ import shlex
 import shutil
 import subprocess
 import sys
-from contextlib import ExitStack, redirect_stdout, suppress
+from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
 from pkgutil import resolve_name
 from types import SimpleNamespace
 from unittest.mock import patch
 
 # `up` and `web` have no dry run, so they are stopped at the first of these that they call.
-STARTERS = (
-    "engines.background.lookup.start",
-    "engines.background.lookup.open_shared",
-    "engines.kv.kept.keep",
-    "experiments.web.command.make_cluster",
-    "engines.kv.standing.keep",
-    "experiments.web.make_cluster",
-    "kept.keep_local",
-    "kept.keep_compose",
-    "web.LocalCluster",
-)
+STARTERS = ("engines.background.lookup.start", "engines.background.lookup.open_shared")
 OF_CLUSTER = ("engine", "followers", "ack", "delay_ms", "delay_model")
-NAMES_OF_K = ("initial_quorum", "write_quorum", "quorum")
+NAMES_OF_K = ("initial_quorum", "quorum")
 SECTIONS = ("scenario", "plan", "saturation", "scenarios", "cluster", "clusters", "pilot", "runs")
 # Fields that are random, depend on the folder, or describe neither the cluster nor the load.
 IGNORED = {
@@ -46,12 +36,6 @@ IGNORED = {
     ),
     *("path", "scripts", "digest", "init", "init_digest", "app", "app_folder", "reader_url"),
 }
-RENAMED = {
-    "keys": "record_count",
-    "key_choice": "request_distribution",
-    "mix": "workload",
-    "total_writes": "total_requests",
-}
 # A plan must not depend on which programs are installed, or on which ports are free.
 CHECKS_OF_THIS_MACHINE = (
     "commands.engines.availability",
@@ -59,7 +43,6 @@ CHECKS_OF_THIS_MACHINE = (
     "commands.cluster.up.availability",
     "commands.web.target.availability",
     "commands.web.command._free_port",
-    "experiments.web.command._free_port",
     "runner.lifecycle.find_programs",
     "engines.kv.find_spec",
     "trials.pgbench.check",
@@ -68,7 +51,7 @@ CHECKS_OF_THIS_MACHINE = (
 PRINT_LOAD = """
 import dataclasses, json, os
 from locust import events
-from orchestration.load.options import plan_from
+from orchestration.load.integration.options import plan_from
 
 @events.init.add_listener
 def show(environment, **_):
@@ -90,7 +73,7 @@ class Writer(HttpUser):
 def write_inputs(tree):
     """Puts the files that the manual's commands name in the working directory."""
     shutil.copytree(tree / "locustfiles", "locustfiles")
-    shutil.copy(Path(__file__).parent / "b25db94" / "erase.py", ".")
+    shutil.copy(Path(__file__).parent / "programs" / "erase.py", ".")
     files = {"locustfile.py": PLAIN_USER, "users.py": PLAIN_USER, "print_load.py": PRINT_LOAD}
     for name, text in files.items():
         Path(name).write_text(text, "utf-8")
@@ -111,18 +94,13 @@ def plan_of(command):
     )
 
 
-def existing(*names):
-    """Yields those of the tool's functions that this version has, with their full names."""
-    for name in names:
-        with suppress(ImportError, AttributeError):
-            yield f"orchestration.{name}", resolve_name(f"orchestration.{name}")
-
-
 def run(words, exit_code=0):
-    _, main = next(existing("cli.main.run", "cli.run"))
+    main = resolve_name("orchestration.cli.main.run")
     with ExitStack() as patches, redirect_stdout(io.StringIO()) as printed:
-        for name, _ in existing(*CHECKS_OF_THIS_MACHINE):
-            patches.enter_context(patch(name, lambda *_: SimpleNamespace(why_not="")))
+        for name in CHECKS_OF_THIS_MACHINE:
+            patches.enter_context(
+                patch(f"orchestration.{name}", lambda *_: SimpleNamespace(why_not=""))
+            )
         assert main(words) == exit_code, words
     return printed.getvalue()
 
@@ -142,15 +120,14 @@ def started_cluster(words):
         for name in (*OF_CLUSTER, *NAMES_OF_K):
             values = [getattr(each, name) for each in arguments if hasattr(each, name)]
             for value in [keywords[name]] if name in keywords else values:
-                # Up to 0.2.0, a setting could be empty here, which left it to the nodes.
                 is_unset = value in ("", None) and name != "initial_quorum"
                 if not (is_unset or callable(value)):
                     cluster["k" if name in NAMES_OF_K else name] = value
         raise resolve_name("orchestration.errors.UsageError")("Stopped before the start.")
 
     with ExitStack() as patches:
-        for name, _ in existing(*STARTERS):
-            patches.enter_context(patch(name, stop))
+        for name in STARTERS:
+            patches.enter_context(patch(f"orchestration.{name}", stop))
         # If the function has moved, the command must fail instead of leaving a cluster behind.
         patches.enter_context(patch("socket.socket.bind", side_effect=AssertionError(words)))
         run(words, exit_code=64)
@@ -159,8 +136,7 @@ def started_cluster(words):
 
 def load_of_locust(words):
     words[words.index("-f") + 1] += ",print_load.py"
-    plan = json.loads(subprocess.check_output([sys.executable, "-m", "locust", *words]))
-    return {RENAMED.get(name, name): value for name, value in plan.items()}
+    return json.loads(subprocess.check_output([sys.executable, "-m", "locust", *words]))
 
 
 def flattened(plan, prefix=""):

@@ -2,11 +2,15 @@
 
 import pytest
 
+from tests.compat.baseline import REMOVED_FIELDS
+
+REWORDED = {"sentence", "ended_by"}
+
 
 def assert_contains(new, old, rel=0):
     """Fields may be added, and sentences reworded."""
     if isinstance(old, dict):
-        for name in old.keys() - {"sentence"}:
+        for name in old.keys() - REWORDED - (REMOVED_FIELDS - new.keys()):
             assert_contains(new[name], old[name], rel)
     elif isinstance(old, list):
         for new_item, old_item in zip(new, old, strict=True):

@@ -52,7 +52,7 @@ def fixed_ports():
 
 
 @pytest.mark.usefixtures("fixed_ports")
-@pytest.mark.parametrize("commit", ["b25db94", "7f12491", "af77791e"])
+@pytest.mark.parametrize("commit", ["b25db94", "7f12491", "af77791e", "f160bd3e"])
 @pytest.mark.smoke
 @needs_disk
 def test_data_folders_of_a_whole_cluster_open(commit, xprocess, tmp_path):
@@ -163,7 +163,7 @@ def change_quorum(cluster):
         assert (answer.status_code, answer.json()["write_quorum"]) == (200, k)
 
 
-@pytest.mark.parametrize("commit", ["7f12491", "af77791e"])
+@pytest.mark.parametrize("commit", ["7f12491", "af77791e", "f160bd3e"])
 def test_nodes_are_upgraded_one_at_a_time_under_load(commit, xprocess, tmp_path):
     """The leader comes last, after a promotion, and nothing else interrupts the writes.
 

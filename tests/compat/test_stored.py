@@ -133,13 +133,13 @@ def test_a_kept_cluster_goes_on(kept, capsys):
     assert [node["node_id"] for node in reported["nodes"]] == ["leader", "follower1", "follower2"]
     assert printed(capsys, "parity")["status"] == "match"
     assert run(["up"]) == 2
-    assert "A cluster runs already" in capsys.readouterr().err
+    assert "A background cluster is already running" in capsys.readouterr().err
     assert run(["node", "kill", "leader"]) == 0
     assert kept[0].poll() is not None
     capsys.readouterr()
     assert printed(capsys, "failover", "--yes")["promotion"]["write_problem"] == ""
     assert run(["down"]) == 0
-    assert "Ended 2 of 3 nodes" in capsys.readouterr().out
+    assert "Stopped 2 of 3 nodes" in capsys.readouterr().out
     assert all(child.poll() is not None for child in kept)
 
 
@@ -154,7 +154,7 @@ def test_a_kept_cluster_that_is_gone_is_forgotten(stored, tmp_path, monkeypatch,
         note["place"]["host"] = processes.here().host
         (tmp_path / "cluster.json").write_text(json.dumps(note))
     assert run(["down"]) == 0
-    assert "Ended 0 of 3 nodes; 3 had ended before" in capsys.readouterr().out
+    assert "Stopped 0 of 3 nodes; 3 had already exited." in capsys.readouterr().out
     assert not (tmp_path / "cluster.json").exists()
 
 

@@ -5,7 +5,7 @@ released version is installed::
 
     RELEASE/.nox/dev/bin/python tests/compat/write_runs.py COMMIT PART...
 
-The parts are ``runs``, ``options``, ``estimate``, ``rehearsal``, ``modules`` and ``examples``.
+The parts are ``runs``, ``estimate``, ``rehearsal`` and ``examples``.
 """
 
 import json
@@ -20,11 +20,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
 
-import click
-
 import orchestration
-from orchestration.cli.main import cli
-from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
+from orchestration.analysis.links import same_links
+from orchestration.engines.interface.context import ClusterContext
+from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.engines.lifecycle import open_cluster
 
 PASSWORD = "example"
 TWO_STANDBYS = "--engine postgres --followers 2 --delay 1:3 --ack fsync --k 0,1"
@@ -38,7 +39,7 @@ COMMANDS = {
 }
 STOPPED = "sweep --k 1 --trials 3 --followers 1 --delay 0:5 --duration 1 --rate 200"
 ATTACHED = "sweep --yes --k 0,1 --trials 3 --rate 100 --duration 2 --attach"
-REHEARSAL = "drill --engine postgres -f locustfile.py --host http://127.0.0.1:28000 --users 3"
+REHEARSAL = "rehearse --engine postgres -f locustfile.py --host http://127.0.0.1:28000 --users 3"
 KEPT = {
     *("manifest.json", "trials.jsonl", "set_aside.jsonl", "rounds.jsonl", "parts.jsonl"),
     *("summary.json", "saturation.json", "noise_floor.json", "comparison.json"),
@@ -69,22 +70,12 @@ def record_stopped_sweep():
 @contextmanager
 def postgres():
     os.environ["QUORUMETER_PASSWORD"] = PASSWORD
-    order = ClusterOrder(
-        place="local",
-        followers=2,
-        log_dir=Path("servers").resolve(),
-        data_dir=Path("servers").resolve(),
-        ack="fsync",
-        delay_ms=(1.0, 3.0),
-        secret=PASSWORD,
-    )
-    cluster = make_cluster("postgres", order)
-    try:
-        cluster.start()
-        cluster._ask(cluster.leader_url, "DROP SCHEMA quorumeter CASCADE")
+    links, folder = same_links(1, (1.0, 3.0)), Path("servers").resolve()
+    spec = ClusterSpec(engine="postgres", followers=2, ack="fsync", links=links, delay_model="fifo")
+    context = ClusterContext(log_dir=folder, data_dir=folder, secret=PASSWORD)
+    with open_cluster(spec, context) as cluster:
+        cluster._ask(cluster.leader_url, "DROP SCHEMA IF EXISTS quorumeter CASCADE")
         yield cluster
-    finally:
-        cluster.stop()
 
 
 def background_cluster():
@@ -94,17 +85,6 @@ def background_cluster():
     start("down").wait()
     state["place"] = {"host": "example", "boot": "0", "pids": "pid:[0]"}
     return json.dumps(state, indent=2) + "\n"
-
-
-def record_options(target):
-    """Writes a line for each option of each command, with its values if it has a list of them."""
-    lines = (
-        " ".join([name, word, *getattr(parameter.type, "choices", ())]) + "\n"
-        for name, command in {"quorumeter": cli, **cli.commands}.items()
-        for parameter in command.get_params(click.Context(command))
-        for word in parameter.opts
-    )
-    (target / "options.txt").write_text("".join(lines))
 
 
 def without_this_machine(text):
@@ -150,17 +130,6 @@ def record_runs(target):
     (target / "cluster.json").write_text(background_cluster())
 
 
-def record_modules(target):
-    """Lists the modules that a plugin or a locustfile can import."""
-    package = Path(orchestration.__file__).parent
-    names = (
-        ".".join(path.relative_to(package.parent).with_suffix("").parts)
-        for folder in ("engines/interface", "engines/base", "load/contract", "load/drivers")
-        for path in sorted((package / folder).glob("[!_]*.py"))
-    )
-    (target / "modules.txt").write_text("".join(f"{name}\n" for name in names))
-
-
 def record_examples(target):
     """Keeps real runs that were shipped with the release, because the next one replaces them."""
     examples = Path(orchestration.__file__).parents[1] / "reports" / "example"
@@ -169,10 +138,8 @@ def record_examples(target):
 
 
 PARTS = {
-    "modules": record_modules,
     "examples": record_examples,
     "runs": record_runs,
-    "options": record_options,
     "estimate": record_estimate,
     "rehearsal": record_rehearsal,
 }

@@ -16,7 +16,6 @@ PROJECT = Path(__file__).parents[2] / "pyproject.toml"
         "configargparse",
         "fastapi-offline",
         "gevent",
-        "geventhttpclient",
         "locust",
         "psycopg",
         "pymysql",

@@ -68,7 +68,7 @@ def test_a_cluster_stays_until_it_is_ended(quorumeter):
     assert "Stop it with `quorumeter down`." in quorumeter("up", "--followers", "2")
     assert len(re.findall(r"\bfollower ", quorumeter("status"))) == 2
     assert quorumeter("parity").split().count("match") == 2
-    assert "Ended 3 of 3 nodes." in quorumeter("down")
+    assert "Stopped 3 of 3 nodes." in quorumeter("down")
 
 
 def test_drill_follows_a_failover_and_removes_its_keys(system, quorumeter, tmp_path):

@@ -66,7 +66,7 @@ def load_of(
         return Load(configuration.rate, configuration.kept_up)
     rate = (configuration.achieved_rate or 0.0) / (per_task or 1.0)
     is_in_tasks = conditions.is_scenarios_rate and rate_noun(run.manifest) == "task"
-    if is_in_tasks and per_task is None:  # runs up to version 0.7.0 did not count them
+    if is_in_tasks and per_task is None:  # the run did not count them
         return Load(rate, "unknown", is_closed=True)
     return Load(rate, configuration.kept_up, is_closed=True)
 

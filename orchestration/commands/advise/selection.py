@@ -80,9 +80,6 @@ from orchestration.runs.records import Run
 from orchestration.text import count
 from orchestration.trials.local_target import is_on_this_machine
 
-# Runs of the first version have no workload, and only wrote.
-WRITES_ONLY: Final = {"", "writes"}
-
 
 class Why(Enum):
     UNUSABLE = auto()
@@ -509,7 +506,7 @@ def _choose_search(runs: _Runs, subject: Subject) -> None:
 def _why_other_search(search: SearchRun, subject: Subject) -> Obstacle | None:
     manifest = search.run.manifest
     origin = origin_of(search)
-    if manifest.custom is None and manifest.settings.workload not in WRITES_ONLY:
+    if manifest.custom is None and manifest.settings.workload != "writes":
         remedy = "Advice requires write throughput. Run `quorumeter saturate --workload writes`."
         return Obstacle(Why.UNUSABLE, "it measured a workload with reads", remedy)
     remedy = "Repeat it with the workload and the cluster of the sweep."

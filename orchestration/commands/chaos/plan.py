@@ -2,10 +2,12 @@
 
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+import msgspec
 
 from orchestration import shell
 from orchestration.analysis.guarantees import Layout, failures_with_majority, guarantees
@@ -13,13 +15,13 @@ from orchestration.analysis.links import leaders_zone, same_links, zones_of_node
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.cluster_fields import scenario_fields
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import FAULTS, SILENT_FOLLOWER, Fault, injectable
 from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.engines.interface.registry import all_engines, find
 from orchestration.engines.interface.spec import DELAY_MODELS, NO_DELAY_MS, ClusterSpec
 from orchestration.engines.interface.status import ClusterInfo, Quorum
-from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, exact, plural, series
@@ -119,8 +121,35 @@ class ChaosPlan:
         return self.cluster.delay_ms or NO_DELAY_MS
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the plan as it is stored in run files."""
-        return manifests.plan_fields(self, self.cluster)
+        """Return ``plan`` of the manifest and of ``--dry-run --json``."""
+        spec = self.cluster
+        values: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(self))
+        del values["cluster"]
+        membership = values.pop("membership")
+        attached = None
+        if spec.attached:
+            attached = {
+                "url": spec.attached.url,
+                "reached_urls": list(spec.attached.follower_urls),
+                **membership,
+            }
+        return {
+            "engine": spec.engine,
+            "ack": spec.ack,
+            "followers": spec.followers,
+            **values,
+            "delay_ms": list(self.delay_ms),
+            "links": scenario_fields(spec)["links"],
+            "attached": attached,
+            "settings": list(spec.assignments),
+        }
+
+    @staticmethod
+    def fields_in(manifest: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the fields of a manifest's plan; the inverse of `as_dict`."""
+        plan = manifest["plan"]
+        (cluster,) = manifest["clusters"]
+        return {**plan, "cluster": cluster, "membership": plan.get("attached")}
 
     @property
     def neighbours(self) -> tuple[int, ...]:

@@ -6,6 +6,7 @@ docs/reference/run-files.md explains each field of the files.
 import statistics
 from collections.abc import Iterable, Sequence
 from copy import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,9 +20,8 @@ from orchestration.commands.chaos.plan import ChaosPlan
 from orchestration.commands.chaos.risk import FaultCounts, LossBound, loss_bound
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import SILENT_FOLLOWER
-from orchestration.engines.interface.engine import OWN_RULE, Engine
+from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation, impossible, unwritten
 from orchestration.histories.register import check_register
@@ -29,6 +29,7 @@ from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.suggestion import Suggestion
 from orchestration.runs.folder import CHAOS
+from orchestration.runs.migration.records import migrate_round
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.record_lines import read_records
 from orchestration.runs.records import RunHeader, read_manifest
@@ -65,8 +66,7 @@ class Round(msgspec.Struct, kw_only=True):
         outage_ms: the longest time without an acknowledged write.
         aim_ms: with ``--after-ack``, the time from the last acknowledgment to the fault.
         is_refused: whether the promotion had to be forced.
-        is_blocked: whether writes did not resume until the failed nodes were restored; None in
-            older runs.
+        is_blocked: whether writes did not resume until the failed nodes were restored.
         writes_per_s: the write rate since the previous fault.
         lost_late: lost writes that the old leader acknowledged after the promotion.
         is_interrupted: whether the run stopped during this fault. Its lost writes count, but its
@@ -89,7 +89,7 @@ class Round(msgspec.Struct, kw_only=True):
     outage_ms: float = 0.0
     aim_ms: float | None = None
     is_refused: bool = False
-    is_blocked: bool | None = None
+    is_blocked: bool
     writes_per_s: float | None = None
     lost_late: int = 0
     is_interrupted: bool = False
@@ -201,8 +201,8 @@ class ChaosRun(msgspec.Struct, kw_only=True):
 def read(run_dir: Path) -> ChaosRun:
     try:
         values = read_manifest(run_dir)
-        values["plan"] = manifests.plan_of_chaos(values)
-        manifest = msgspec.convert(values, ChaosManifest, str_keys=True)
+        fields = values | {"plan": ChaosPlan.fields_in(values)}
+        manifest = msgspec.convert(fields, ChaosManifest, str_keys=True)
     except (
         OSError,
         msgspec.MsgspecError,
@@ -218,33 +218,14 @@ def read(run_dir: Path) -> ChaosRun:
     return ChaosRun(
         manifest=manifest,
         rounds=[
-            _completed(round_, manifest.plan)
-            for round_ in read_records(run_dir / ROUNDS_FILE, Round)
+            *read_records(run_dir / ROUNDS_FILE, Round, partial(migrate_round, manifest=values))
         ],
         parts=[_reworded(part) for part in read_records(run_dir / PARTS_FILE, Part)],
     )
 
 
-def _completed(round_: Round, plan: ChaosPlan) -> Round:
-    """Return a round with what versions up to 0.2.0 did not record, as it follows from the plan.
-
-    They counted no promotion at k=0 as forced, although each is. And they restored failed nodes at
-    once, which ended a downtime that would have lasted.
-    """
-    if round_.is_blocked is not None:
-        return round_
-    is_short = plan.followers_left(round_.fault) < round_.k and not manifests.lowered_k(
-        plan.cluster
-    )
-    return replace(
-        round_,
-        is_refused=round_.is_refused or (round_.k == 0 and plan.rule != OWN_RULE),
-        is_blocked=is_short and plan.engine.fallback_s is None,
-    )
-
-
 def _reworded(part: Part) -> Part:
-    """Describe a cluster's violations from their operations, whichever version recorded them."""
+    """Describe a cluster's violations from their operations, instead of by the stored sentences."""
     witness = msgspec.convert(part.witness, list[Operation])
     reason = part.reason
     if len(witness) == 1:
@@ -368,7 +349,7 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def loss_bound(self) -> LossBound | None:
-        """Up to 0.6.0, the stored ``losing_share_at_most`` pooled all types, so it is not used."""
+        """The bound for the worst type of fault, computed from the counts."""
         return loss_bound(self.by_fault, self.unattributed)
 
     @property

@@ -9,7 +9,6 @@ from orchestration.commands.compare import drills, rehearsals
 from orchestration.commands.compare.noise import (
     CALIBRATION_FOLDER,
     FILE_NAME,
-    FIRST_SCHEMA,
     NoiseFloor,
     noise_floor_of,
     read_noise_floor,
@@ -99,7 +98,7 @@ def _calibration(
     if path is None:
         return None, []
     try:
-        floor = _recompute_if_old(read_noise_floor(path), path)
+        floor = _recompute_if_bound(read_noise_floor(path), path)
     except UnreadableRunError as error:
         problem = f"{error}."
     else:
@@ -114,9 +113,9 @@ def _calibration(
     return None, [literal(problem)]
 
 
-def _recompute_if_old(floor: NoiseFloor, path: Path) -> NoiseFloor:
-    """Return an old noise floor recomputed from its runs."""
-    if floor.schema != FIRST_SCHEMA:
+def _recompute_if_bound(floor: NoiseFloor, path: Path) -> NoiseFloor:
+    """Return a noise floor that is only an upper bound recomputed from its runs, if they exist."""
+    if not floor.is_upper_bound:
         return floor
     try:
         runs = [read_run(path.parent / CALIBRATION_FOLDER / name) for name in floor.runs]
@@ -136,7 +135,7 @@ def _find_noise_floor(folders: tuple[Path, Path]) -> Path | None:
 def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
     runs = f"{count(len(floor.runs), 'run')} on {floor.created_at[:10]}"
     sentences = [f"The noise floor comes from {code(path)}, measured in {runs}."]
-    if floor.schema == FIRST_SCHEMA:
+    if floor.is_upper_bound:
         sentences.append(
             "It may be too high, because an earlier version computed it and its runs are missing."
         )
@@ -152,7 +151,7 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
 
 
 def comparison_json(comparison: Comparison) -> bytes:
-    """Return the file's content. Programs for version 0.2.0 read each verdict as ``finding``."""
+    """Return the file's content, which also has each verdict as ``finding``."""
     content = msgspec.to_builtins(comparison)
     for configuration in content["cells"]:
         for metric in configuration["figures"].values():

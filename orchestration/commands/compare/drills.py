@@ -108,8 +108,8 @@ def compare(
 
 def names_of(differences: Sequence[Difference]) -> list[str]:
     """Return ``differences`` of ``comparison.json``, whose entries programs may look for."""
-    released = {"cluster": "cluster", "workload_digest": "locustfile"}
-    return [released.get(difference.name, difference.label) for difference in differences]
+    names = {"cluster": "cluster", "workload_digest": "locustfile"}
+    return [names.get(difference.name, difference.label) for difference in differences]
 
 
 def _text(name: str, span: Span | None) -> str:

@@ -1,6 +1,5 @@
 """``noise_floor.json``: how much the runs of one scenario scatter on a machine."""
 
-import math
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -15,9 +14,9 @@ from orchestration.commands.compare.metrics import (
     trials_by_configuration,
     values_of,
 )
-from orchestration.compat import renamed
 from orchestration.input_files import NOISE_FLOOR, read_json
 from orchestration.runs.folder import timestamp
+from orchestration.runs.migration.results import migrate_noise_floor
 from orchestration.runs.records import Run, UnreadableRunError
 from orchestration.system.machine import machine
 
@@ -25,7 +24,6 @@ FILE_NAME = "noise_floor.json"
 # The folder with the runs of the calibration.
 CALIBRATION_FOLDER = "calibration"
 FLOOR_SCHEMA = 3
-FIRST_SCHEMA = 1
 REMEDY = "Run quorumeter calibrate again"
 # A noise floor is valid as long as these are the same; kernel and Python may be newer.
 HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
@@ -45,6 +43,7 @@ class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
         runs: the names of the runs in the folder ``calibration``.
         conditions: the settings of the first run.
         deviation: the standard deviation by k and metric, on a logarithmic scale: 0.02 is about 2%.
+        is_upper_bound: whether the deviations were only derived from the largest differences.
     """
 
     schema: int = FLOOR_SCHEMA
@@ -54,6 +53,7 @@ class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
     runs: Annotated[list[str], msgspec.Meta(min_length=RUNS_NEEDED)]
     conditions: dict[str, Any]
     deviation: ByMetric
+    is_upper_bound: bool = False
 
     def of(self, k: int, ack: str, statistic: str) -> Calibrated | None:
         """Return how much runs scatter at k; if k was not measured, the maximum over all k.
@@ -82,17 +82,15 @@ class _Conditions(msgspec.Struct):
 
 
 def read_noise_floor(path: Path) -> NoiseFloor:
-    """Return the noise floor in a file; `schema` keeps the file's value, even the oldest."""
+    """Return the noise floor in a file."""
     try:
-        content = read_json(path, NOISE_FLOOR, dict[str, Any])
+        content = migrate_noise_floor(read_json(path, NOISE_FLOOR, dict[str, Any]))
         schema = msgspec.convert(content.get("schema"), int | None)
-        if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
+        if schema != FLOOR_SCHEMA:
             raise UnreadableRunError(
                 f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "
                 f"requires schema {FLOOR_SCHEMA}. {REMEDY}"
             )
-        if schema == FIRST_SCHEMA:
-            content |= _from_first_schema(content)
         floor = msgspec.convert(content, NoiseFloor, str_keys=True)
         msgspec.convert(floor.conditions, _Conditions)
     except OSError as error:
@@ -104,25 +102,6 @@ def read_noise_floor(path: Path) -> NoiseFloor:
             f"Cannot read {path}: it is not a noise floor file ({error}). {REMEDY}"
         ) from error
     return floor
-
-
-def _from_first_schema(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a file that stores the largest difference between runs, in percent.
-
-    Two runs that differ by d have a standard deviation of d / √2. With more runs it is smaller.
-    """
-    percent = msgspec.convert(content.get("percent"), ByMetric, str_keys=True)
-    settings = msgspec.convert(content.get("conditions"), dict[str, Any])
-    return {
-        "conditions": renamed.manifest({"scenario": settings})["scenario"],
-        "deviation": {
-            k: {
-                name: math.log1p(difference / 100) / math.sqrt(2)
-                for name, difference in by_metric.items()
-            }
-            for k, by_metric in percent.items()
-        },
-    }
 
 
 def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:

@@ -5,28 +5,16 @@ Without a trigger, it also reads k once per ``--settle`` after the first outage.
 """
 
 import math
-import re
 from collections.abc import Iterator, Sequence
-from typing import Final
 
 from orchestration.commands.drill.outages import Outage
 from orchestration.commands.drill.records import DrillManifest, Setting
 from orchestration.commands.drill.summary import OutageResult
 from orchestration.runs.engines import recorded_engine
 
-# Up to version 0.4.0, only the description of the durability had the client's setting.
-_RELEASED_CLIENT_SETTING: Final = re.compile(r"\bw=\w+|no WAIT|WAIT \d+|WAITAOF \d+ \d+")
-
-
-def client_setting(manifest: DrillManifest) -> str:
-    if manifest.client_setting is not None:
-        return manifest.client_setting
-    match = _RELEASED_CLIENT_SETTING.search(manifest.durability)
-    return match[0] if match else ""
-
 
 def initial_quorum(manifest: DrillManifest) -> int | None:
-    """Version 0.3.0 recorded only whether replication was asynchronous."""
+    """A cluster that does not reveal its k may still show that it is asynchronous."""
     return 0 if manifest.replication == "asynchronous" else manifest.revealed.quorum
 
 
@@ -71,6 +59,6 @@ def _quorum(setting: Setting, manifest: DrillManifest) -> int | None:
     # The server has just acknowledged a write, so it cannot have waited for a missing follower.
     # If the client chooses k, such a write would have failed, so the count is merely out of date.
     has_lost_followers = setting.revealed.followers == 0 and bool(manifest.revealed.followers)
-    if has_lost_followers and not client_setting(manifest):
+    if has_lost_followers and not manifest.client_setting:
         return 0
     return setting.revealed.quorum

@@ -104,7 +104,7 @@ class DrillManifest(RunHeader, kw_only=True):
     durability: str
     replication: Replication | None = None
     revealed: Revealed = Revealed()
-    client_setting: str | None = None
+    client_setting: str = ""
     cleanup_error: str = ""
 
     @property

@@ -27,7 +27,7 @@ from orchestration.load.contract.request_log import TASK_EXCEPTIONS, Line, Respo
 
 MAX_NAMES: Final = 100
 OTHER_NAMES: Final = "(other requests)"
-# A login need not be in `on_start`, and the logs of version 0.4.0 do not say whether it is.
+# A login need not be in `on_start`, and a log may not say whether it is.
 STARTUP_NS: Final = NS_PER_S
 
 Judgement = Literal["succeeded", "failed", "unknown"]

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from orchestration.commands.drill import protection, released_servers
+from orchestration.commands.drill import named_servers, protection
 from orchestration.commands.drill.attribution import Causes, Checks, Symptoms
 from orchestration.commands.drill.delays import Delays
 from orchestration.commands.drill.kinds import Kinds
@@ -100,7 +100,7 @@ def summarise(
         version=manifest.engine_version,
         url=plan.url,
         expect=plan.expect,
-        client_setting=protection.client_setting(manifest),
+        client_setting=manifest.client_setting,
         duration_s=rounded_s(end_ns),
         paused_s=rounded_s(paused_ns),
         longest_pause_s=rounded_s(longest_pause_ns),
@@ -155,8 +155,7 @@ def _relations(run: DrillRun, outages: Sequence[Outage]) -> list[Relation | None
         return [roster.relation_across(outage, is_service=is_service) for outage in outages]
     starts = {start.server: start for start in run.events(Start)}
     return [
-        released_servers.relation_across(outage, starts, is_service=is_service)
-        for outage in outages
+        named_servers.relation_across(outage, starts, is_service=is_service) for outage in outages
     ]
 
 

@@ -34,7 +34,7 @@ class OutageResult(msgspec.Struct, kw_only=True):
             another node is known to have taken over.
         relation: what the server after it is to the one before. ``unknown`` means that the servers
             do not show whether it was a failover. It is None if no server resumed, or if one with
-            the same name did in a drill up to version 0.6.0.
+            the same name did in a drill that did not record the servers' identities.
         split_brain_s: how long the old server kept acknowledging writes after the new one began to.
             It is 0 if the new one got them.
         seconds_by_symptom: the downtime by symptom: ``refused``, ``timed_out``, ``read_only``,

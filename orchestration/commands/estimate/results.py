@@ -163,7 +163,7 @@ class Demand(msgspec.Struct, frozen=True):
 
 
 class Consequences(msgspec.Struct, frozen=True, kw_only=True):
-    """What follows from the setting for one k. Estimates up to version 0.7.0 have the defaults.
+    """What follows from the setting for one k. The defaults mean that it is unknown.
 
     Attributes:
         among: The standbys whose acknowledgments count.

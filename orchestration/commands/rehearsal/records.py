@@ -16,6 +16,7 @@ from orchestration.config.thresholds import Threshold
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.input_files import RUN_DOCUMENT, read_json
+from orchestration.runs.migration.records import migrate_fault
 from orchestration.runs.records import RunHeader, read_manifest
 
 FAULT_FILE: Final = "fault.json"
@@ -174,10 +175,13 @@ def folder_of(run_folder: Path, fault: Fault) -> Path:
 
 def read(folder: Path) -> RehearsalRun:
     try:
-        manifest = msgspec.convert(read_manifest(folder), RehearsalManifest)
+        values = read_manifest(folder)
+        manifest = msgspec.convert(values, RehearsalManifest)
         paths = {fault: folder_of(folder, fault) / FAULT_FILE for fault in manifest.plan.faults}
         records = {
-            fault: read_json(path, RUN_DOCUMENT, FaultRecord)
+            fault: msgspec.convert(
+                migrate_fault(read_json(path, RUN_DOCUMENT), values), FaultRecord
+            )
             for fault, path in paths.items()
             if path.exists()
         }

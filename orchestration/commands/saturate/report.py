@@ -52,6 +52,7 @@ from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.folder import to_json
+from orchestration.runs.migration.manifests import can_replay_search
 from orchestration.runs.records import Run, UnreadableRunError, read_manifest, read_run
 from orchestration.text import ABSENT, fixed, latency_decimals
 
@@ -264,12 +265,13 @@ def _rates_table(run: Run, summary: SaturationSummary, objective: Threshold) -> 
 def read(run_dir: Path) -> SearchRun:
     run = read_run(run_dir)
     try:
-        goal = msgspec.convert(read_manifest(run_dir).get("saturation"), Goal)
+        manifest = read_manifest(run_dir)
+        goal = msgspec.convert(manifest.get("saturation"), Goal)
     except msgspec.MsgspecError as error:
         raise UnreadableRunError(
             f"{run_dir / 'manifest.json'} is damaged, or has no SLO of quorumeter saturate: {error}"
         ) from error
-    return SearchRun(run, goal, _stored(run_dir, run) if run.manifest.schema == 1 else {})
+    return SearchRun(run, goal, {} if can_replay_search(manifest) else _stored(run_dir, run))
 
 
 def _stored(run_dir: Path, run: Run) -> dict[int, QuorumResult]:

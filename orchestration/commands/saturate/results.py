@@ -173,11 +173,10 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
 class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The results of a search; written as ``saturation.json``.
 
-    Reports show the `headline`. The `sentence` has the form that released programs split at "; ".
-
     Attributes:
-        run, engine, followers, seed, ack, status, trials_done, missing, sentence, headline: as in a
-            sweep's ``summary.json``.
+        run, engine, followers, seed, ack, status, trials_done, missing, headline: as in a sweep's
+            ``summary.json``.
+        sentence: the same as ``headline``.
         workload, operation: the workload, and the operation whose latency was checked.
         verdict: ``violated`` if replicas differ, and ``unknown`` if no k has a result, or a
             follower was behind or unreachable at a rate that is reported as sustained.
@@ -266,7 +265,8 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         unit=wording.rate_noun(manifest) if manifest.custom else msgspec.UNSET,
         hidden=wording.hidden_quorum(manifest) or msgspec.UNSET,
     )
-    summary = replace(summary, sentence=_sentence(summary), headline=_headline(summary, outcome))
+    headline = _headline(summary, outcome)
+    summary = replace(summary, sentence=headline, headline=headline)
     vars(summary)["outcome"] = outcome
     return summary
 
@@ -431,8 +431,7 @@ class SearchRun(NamedTuple):
     """A run that searched for the highest rate of each k.
 
     Attributes:
-        stored: results by k from a run of the first version. They are reported unchanged, since
-            that version had other rules for when a trial meets the objective and a search ends.
+        stored: results by k of a search that cannot be replayed. They are reported unchanged.
     """
 
     run: Run
@@ -492,8 +491,6 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
 # --------------------------------------------------------------------------------------------------
 # The results in words.
 
-# The released wording of `ended_by` calls this utilization "all cores". It decides nothing.
-ROUNDED_TO_ALL = 0.9
 LAGS = frozenset({Code.GENERATOR_CPU, Code.SEND_LAG})
 ANSWERS: Mapping[str, str] = {
     "met": "SLO met",
@@ -506,7 +503,7 @@ ANSWERS: Mapping[str, str] = {
 def _objective(summary: SaturationSummary) -> str:
     """Return the SLO, which names its operation in a mixed workload: "p99 of writes < 50ms"."""
     quantity = summary.quantity
-    if summary.workload not in {"", "writes", "custom"}:
+    if summary.workload not in {"writes", "custom"}:
         quantity += f" of {nouns_of(summary.operation).plural.removeprefix('acknowledged ')}"
     return literal(summary.objective.replace(summary.quantity, quantity, 1))
 
@@ -610,23 +607,6 @@ def describe_search_limit(result: QuorumResult) -> str:
     return f"the trials at {rate} were inconclusive"
 
 
-def _sentence(summary: SaturationSummary) -> str:
-    """Return the field ``sentence``, whose second clause keeps the wording of released versions."""
-    result = _subject(summary)
-    if result is None or result.found == "none":
-        return f"{title(summary)}."
-    rate = f"{rate_in_words(result.next_rate)}/s"
-    if not result.next_rate:
-        limit = "no more was tried"
-    elif result.found == "sustained":
-        limit = f"{rate} was missed by {result.ended_by}"
-    elif result.ended_by:
-        limit = f"{result.ended_by} could offer no more"
-    else:
-        limit = f"trials at {rate} were inconclusive"
-    return f"{_finding(summary)}; {limit}."
-
-
 def votes_in_words(result: QuorumResult) -> str:
     """Return how many confirming trials met the objective: "2 of 3", or a dash."""
     met, trials = result.confirmed
@@ -634,28 +614,12 @@ def votes_in_words(result: QuorumResult) -> str:
 
 
 def ended_by(point: Point, manifest: Manifest) -> str:
-    """Name the bottleneck that ended a search. Programs read these words, so they cannot change."""
+    """Name the bottleneck that ended a search."""
     if point.answer == "generator-bound":
         return "the load generator"
     if point.answer != "missed":
         return ""
-    if wording.is_attached(manifest):
-        return "the store"
-    is_writes = manifest.settings.workload == "writes"
-    request = "write" if is_writes else wording.request_noun(manifest)
-    used = [
-        "" if point.store_cpu_us is None else f"{point.store_cpu_us:,.0f} CPU-µs a {request}",
-        "" if point.busy is None else _cores_in_use(point.busy, manifest.machine.get("cores")),
-    ]
-    details = ", ".join(filter(None, used))
-    return "the store on this machine" + (f" ({details})" if details else "")
-
-
-def _cores_in_use(busy: float, cores: int | None) -> str:
-    """Return "both cores busy" or "60% of 8 cores busy"."""
-    if busy < ROUNDED_TO_ALL or not cores:
-        return f"{busy:.0%} of {count(cores, 'core') if cores else 'all cores'} busy"
-    return {1: "its core busy", 2: "both cores busy"}.get(cores, f"all {cores} cores busy")
+    return "the store" if wording.is_attached(manifest) else "the store on this machine"
 
 
 def rate_in_words(value: float | None) -> str:

@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 
 from orchestration.commands.sweep.schedule import in_plan_order
-from orchestration.compat import renamed
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_duration, format_quorums, shown_spelling
 from orchestration.config.request import SweepRequest
@@ -28,7 +27,6 @@ from orchestration.config.scenario import (
 )
 from orchestration.config.workers import Address
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.engines.released import manifests
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.foreseen import foreseen
@@ -51,6 +49,7 @@ from orchestration.runner.progress import announcement
 from orchestration.runner.run_types import run_type_of
 from orchestration.runner.trial_table import TrialTable
 from orchestration.runs.folder import SCHEMA
+from orchestration.runs.migration.manifests import why_unresumable
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.records import Run, TrialRow, UnreadableRunError, read_manifest, read_run
 from orchestration.system.files import replace_file
@@ -197,7 +196,6 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
         "undecidable": foreseen(scenario),
         "pilot": msgspec.to_builtins(pilot),
     }
-    values = renamed.with_old_names(values, renamed.PLAN_SINCE)
     return print_plan(values, "\n".join(_describe_plan(scenario, pilot)), is_json=is_json)
 
 
@@ -261,9 +259,14 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
         values = read_manifest(folder)
         scenario = Scenario.from_dict(values["scenario"], stored.manifest.cluster)
         request = worker_request(values.get("workers"), scenario)
-        manifests.check_resumable(path, values["machine"])
+        obstacle = why_unresumable(values)
     except (UnreadableRunError, msgspec.ValidationError, LookupError, TypeError, ValueError) as why:
         raise UsageError(f"{path} cannot be resumed: {why}") from why
+    if obstacle:
+        raise UsageError(
+            f"{path} cannot be resumed. {obstacle} Use quorumeter report to see its trials, or "
+            "begin a new sweep."
+        )
     if scenario.custom is not None:
         check_unchanged(scenario.custom)
         check_generator(scenario)

@@ -107,11 +107,9 @@ class Background(ABC):
 
 
 def already_running(leader_url: str) -> ClusterError:
-    # tests/compat pins the first words.
     leader = f" (leader {leader_url})" if leader_url else ""
     return ClusterError(
-        f"A cluster runs already in the background{leader}. Use it, or stop it with "
-        "quorumeter down."
+        f"A background cluster is already running{leader}. Use it, or stop it with quorumeter down."
     )
 
 

@@ -50,7 +50,7 @@ class _Header(msgspec.Struct):
     project: str = ""
     known_urls: tuple[str, ...] = ()
 
-    def released_spec(self) -> ClusterSpec:
+    def implied_spec(self) -> ClusterSpec:
         location = Compose(self.project) if self.engine == "compose" else Local()
         return ClusterSpec(engine="kv", location=location, followers=len(self.known_urls))
 
@@ -60,7 +60,7 @@ def load(state: StateFile) -> Background | None:
     header = state.parse(msgspec.json.Decoder(_Header).decode)
     if header is None:
         return None
-    spec = header.spec or header.released_spec()
+    spec = header.spec or header.implied_spec()
     # `down` must work even if the engine's package has been uninstalled since.
     engine = known(spec.engine)
     implementation = background_class(engine) if engine else resolve_name(SUPERVISED)

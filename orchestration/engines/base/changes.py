@@ -35,8 +35,7 @@ from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import ClassVar
 
-from orchestration.engines.base import journal
-from orchestration.engines.base import released_journal as released
+from orchestration.engines.base import journal, journal_migration
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.quorum_command import QuorumCommand
 from orchestration.engines.base.record import RENEW_S, Record, RecordStore, repeating
@@ -129,7 +128,9 @@ class RestoredCluster(BaseCluster):
     @cached_property
     def journal_key(self) -> str:
         """What identifies this cluster in the cleanup journal."""
-        return released.key_in_use(self.location.url, self.leader_url, journal.recorded_settings)
+        return journal_migration.key_in_use(
+            self.location.url, self.leader_url, journal.recorded_settings
+        )
 
     def reconnect(self) -> None:
         """Replace the connections, and find the leader again if the address allows that."""

@@ -20,7 +20,7 @@ import filelock
 import msgspec
 import psutil
 
-from orchestration.engines.base import released_journal as released
+from orchestration.engines.base import journal_migration
 from orchestration.engines.base.state import make_folder, replace_file, state_folder
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.status import Node
@@ -91,7 +91,9 @@ def recorded_settings(cluster: str) -> dict[str, str] | None:
     Raises:
         InUseError: Another process is still using the cluster.
     """
-    entry = _read(path_of(cluster)) or _read(released.settings_path(state_folder(), cluster))
+    entry = _read(path_of(cluster)) or _read(
+        journal_migration.settings_path(state_folder(), cluster)
+    )
     if entry is not None and processes.is_another(entry.owner):
         raise InUseError(
             f"Another quorumeter command (process {entry.owner.pid}) is using this cluster. "
@@ -106,7 +108,7 @@ def recorded_text(cluster: str) -> str:
 
 
 def forget_settings(cluster: str) -> None:
-    for path in (path_of(cluster), released.settings_path(state_folder(), cluster)):
+    for path in (path_of(cluster), journal_migration.settings_path(state_folder(), cluster)):
         with suppress(OSError):
             path.unlink()
 
@@ -180,7 +182,10 @@ def abandoned_tables() -> Iterator[DrillTable]:
 def recover() -> list[str]:
     """Stop the nodes and heal the partitions that killed commands left behind; return messages."""
     messages: list[str] = []
-    for path in [*state_folder().glob("cleanup-*.json"), *released.fault_paths(state_folder())]:
+    for path in [
+        *state_folder().glob("cleanup-*.json"),
+        *journal_migration.fault_paths(state_folder()),
+    ]:
         entry = _read(path)
         if entry is None or processes.find_own(entry.owner):
             continue
@@ -236,7 +241,7 @@ def _reconnect(entry: Entry, messages: list[str]) -> dict[str, str]:
 def _read(path: Path) -> Entry | None:
     """Return None for a damaged entry too, because that must not block a cluster."""
     try:
-        content = released.upgrade(path.name, read_bytes(path, STATE))
+        content = journal_migration.upgrade(path.name, read_bytes(path, STATE))
         return msgspec.convert(json.loads(content), Entry)
     except OSError, ValueError, RecursionError, msgspec.MsgspecError:
         return None

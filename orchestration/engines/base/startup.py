@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
 
-from orchestration.engines.base.released_cluster import ClusterOrder, with_current_interface
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
@@ -15,11 +14,7 @@ from orchestration.system.interrupt import Interrupted
 
 
 def new_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    module = import_module(engine.module)
-    if hasattr(module, "create_cluster"):
-        cluster: Cluster = module.create_cluster(engine, spec, context)
-    else:
-        cluster = with_current_interface(module.make_cluster(ClusterOrder.of(spec, context)))
+    cluster: Cluster = import_module(engine.module).create_cluster(engine, spec, context)
     return cluster
 
 

@@ -315,11 +315,6 @@ class Engine:
         return self.promotes[0]
 
     @property
-    def is_own(self) -> bool:
-        """Whether this is the built-in store. Only programs written for 0.2.0 ask."""
-        return False
-
-    @property
     def driver(self) -> str:
         """The value of the load generator's ``--engine``."""
         return self.client or self.name

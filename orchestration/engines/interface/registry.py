@@ -8,11 +8,10 @@ A package registers an `Engine` as an entry point:
 
 from functools import cache
 from pkgutil import resolve_name
-from typing import Final
+from typing import Final, get_args
 
-from orchestration.compat import renamed
-from orchestration.engines.interface.engine import OWN_RULE, Engine, Manual, Program
-from orchestration.engines.interface.spec import DELAY_MODELS, Ack, DelayModel, Place
+from orchestration.engines.interface.engine import Engine
+from orchestration.engines.interface.spec import ClusterSpec, Place
 from orchestration.errors import UsageError
 
 ENTRY_POINT_GROUP: Final = "quorumeter.engines"
@@ -36,17 +35,18 @@ ENGINES: Final[dict[str, Engine]] = {engine.name: engine for engine in map(resol
 
 DEFAULT_ENGINE: Final = next(iter(ENGINES.values()))
 
-# Released programs import the engines, and the types of their data, from this module.
-globals().update(
-    {name.upper(): engine for name, engine in ENGINES.items()},
-    Ack=Ack,
-    DELAY_MODELS=DELAY_MODELS,
-    DelayModel=DelayModel,
-    Manual=Manual,
-    OWN_RULE=OWN_RULE,
-    Place=Place,
-    Program=Program,
-)
+ENGINE_ALIASES: Final = ("local", "compose")
+"""Values of ``--engine`` that are short for ``--engine kv --in VALUE``."""
+
+
+def engine_name(text: str) -> str:
+    """Return the engine that ``engine`` stands for in an option, a manifest or a trial's row."""
+    return DEFAULT_ENGINE.name if text in {"", *get_args(Place)} else text
+
+
+def engine_field(spec: ClusterSpec) -> str:
+    """Return ``engine`` of manifests and rows; for the built-in store, where its nodes ran."""
+    return spec.place if spec.engine == DEFAULT_ENGINE.name else spec.engine
 
 
 @cache
@@ -84,7 +84,7 @@ def all_engines() -> dict[str, Engine]:
 
 def known(name: str) -> Engine | None:
     """Return the engine that an option or a manifest names; None if it is not installed."""
-    name = renamed.engine_name(name)
+    name = engine_name(name)
     return ENGINES.get(name) or all_engines().get(name)
 
 

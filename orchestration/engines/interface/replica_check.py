@@ -51,7 +51,7 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
         detail: a clause that explains the status, or empty.
         cause: why the status is ``error``, if that is due to this follower.
         differing_keys: how many keys are missing, different or extra. It is absent for a match, if
-            no keys were read, and in runs up to version 0.7.0.
+            no keys were read, or if the run did not record it.
         node_id: the name of a follower of the built-in store. A run stores it only if that follower
             did not match.
     """

@@ -23,7 +23,6 @@ def count_electors(followers: int) -> int:
 
 class BuiltInStore(Engine):
     __slots__ = ()
-    is_own = True
 
     @property
     def display_name(self) -> str:

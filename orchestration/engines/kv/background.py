@@ -302,13 +302,12 @@ def stop_nodes(state: KvStateFile, control: NodeClient) -> str:
         name: f"process {mark.pid} did not exit" for name, mark in running.items() if mark in left
     }
     ended = len(running) - len(left)
-    # tests/compat pins this wording.
-    text = f"Ended {ended} of {count(len(recorded.nodes), 'node')}"
+    text = f"Stopped {ended} of {count(len(recorded.nodes), 'node')}"
     if doubts:
         raise ClusterError(_still_kept(text, state, doubts))
     state.remove()
     gone = len(recorded.nodes) - ended
-    return f"{text}; {gone} had ended before." if gone else f"{text}."
+    return f"{text}; {gone} had already exited." if gone else f"{text}."
 
 
 def forget_if_stopped(state: KvStateFile, control: NodeClient) -> None:

@@ -238,7 +238,7 @@ class NodeClient:
             ClusterError: The node refused for another reason, which the message gives.
         """
         body: dict[str, object] = {"force": force, "write_quorum": write_quorum}
-        if members:  # nodes of the first version refuse a body with this unknown field
+        if members:
             body["members"] = [*members]
         return self._call("POST", url, "/admin/promote", json=body, timeout_s=timeout_s)
 
@@ -258,7 +258,6 @@ class NodeClient:
         Raises:
             ClusterError: The node refused, or is unreachable.
         """
-        # Safe with nodes of the first version, too: they answer 400 to the unknown field dry_run.
         body = {"dry_run": True, "force": force, "write_quorum": write_quorum}
         try:
             return self._call("POST", url, "/admin/promote", json=body)

@@ -107,12 +107,7 @@ class KvCluster(BaseCluster):
         return Quorum(*self._control.quorum(self.leader_url))
 
     def waits(self) -> Counter[tuple[int, float]]:
-        try:
-            return self._control.acknowledgments(self.leader_url)[0]
-        except ClusterError as problem:
-            raise ClusterError(
-                f"{problem} If the nodes run an older version, run the sweep without --quick."
-            ) from problem
+        return self._control.acknowledgments(self.leader_url)[0]
 
     def info(self) -> ClusterInfo:
         ack = self._control.ack(self.leader_url)

@@ -268,8 +268,7 @@ def read_status(url: str, body: Mapping[str, Any]) -> NodeStatus:
         RefusedError: The response is not a status.
     """
     try:
-        # Nodes of the first version cannot be isolated, and do not report it.
-        fields = {"isolated": False, **body, "url": url, "member_url": body["url"]}
+        fields = {**body, "url": url, "member_url": body["url"]}
         return as_record(NodeStatus, fields)
     except UNREADABLE as error:
         raise RefusedError(

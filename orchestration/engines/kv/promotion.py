@@ -6,9 +6,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from orchestration import shell
-from orchestration.analysis.guarantees import majority_of
-from orchestration.engines.base.failover_wording import followers_required, risk_of_loss
-from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record
 from orchestration.engines.kv.inspection import (
     ClusterView,
@@ -17,7 +14,6 @@ from orchestration.engines.kv.inspection import (
     find,
     name_of,
 )
-from orchestration.engines.kv.refusals import NoDryRunError
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
 
@@ -73,63 +69,13 @@ def preview(
         return PromotionPreview(f"no {other}reachable node has data")
     if target.isolated:
         return PromotionPreview(f"{target.node_id} is isolated from all other nodes")
-    try:
-        body = control.preview_promotion(target.url, write_quorum=quorum, force=force)
-    except NoDryRunError:
-        return _preview_first_version(view, quorum)
+    body = control.preview_promotion(target.url, write_quorum=quorum, force=force)
     try:
         return _read_preview(body, view)
     except UNREADABLE as error:
         raise RefusedError(
             f"{target.url} did not return a valid preview of the promotion."
         ) from error
-
-
-def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPreview:
-    """Compute what nodes of the first version would do, since they cannot preview a promotion.
-
-    A majority of the electors must be reachable, and so must the old leader or n - f + 1 followers.
-    """
-    newest = max(node.base_epoch for node in view.nodes.values())
-    ahead = [node for node in view.nodes.values() if node.base_epoch == newest]
-    best = max(ahead, key=lambda node: (node.contiguous, node.max_seq))
-    # A founder that never lost its data is a voter, even if it has not received a base yet.
-    voters = {
-        url: node
-        for url, node in view.nodes.items()
-        if node.base_epoch > 0 or best.founders.get(node.member_url) == node.incarnation
-    }
-    config = max(ahead, key=lambda n: n.config_seq if n.config_epoch == newest else 0)
-    floor = config.floor or 0
-    wanted = config.wanted if quorum is None else quorum
-    followers = len(best.members) - 1
-    electors = best.members if len(best.members) % 2 else best.members[1:]
-    majority = majority_of(len(electors))
-    answering = sum(find(member, voters) is not None for member in electors)
-    is_here = any(node.node_id == best.base_leader for node in ahead)
-    survivors = sum(node.node_id != best.base_leader for node in voters.values())
-    required = followers_required(followers, floor)
-    reason = "" if is_here else risk_of_loss(KV, survivors, followers, required)
-    if answering < majority:
-        reason = (
-            f"too few electors are reachable with their data ({answering} of "
-            f"{len(electors)}, {majority} required)"
-        )
-    return PromotionPreview(
-        reason=reason,
-        followers=followers,
-        electors=len(electors),
-        majority=majority,
-        answering=answering,
-        required=required,
-        survivors=survivors,
-        is_old_leader_here=is_here,
-        missing=tuple(
-            member.node_id or member.url for member in best.members if find(member, voters) is None
-        ),
-        others=len(voters) - 1,
-        next_quorum=min(wanted or 0, len(voters) - 1),
-    )
 
 
 def _read_preview(body: Mapping[str, Any], view: ClusterView) -> PromotionPreview:

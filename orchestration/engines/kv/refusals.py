@@ -1,8 +1,4 @@
-"""Turns a node's error response into an exception that callers can branch on.
-
-Current nodes send codes. This is the only place that reads the text of a node's message, and only
-for released versions that send no code. Their wording cannot change.
-"""
+"""Turns a node's error response into an exception that callers can branch on."""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -30,32 +26,15 @@ class UnsafePromotionError(RefusedError):
         self.risk = risk
 
 
-class NoDryRunError(RefusedError):
-    """The node runs the first released version, which cannot preview a promotion."""
-
-
 class TooLargeError(RefusedError):
     """A request exceeds a limit of the node, such as MAX_BATCH_OPERATIONS."""
 
 
 def refusal_of(message: str, error: Mapping[str, Any]) -> RefusedError:
     """Return the most specific exception for the ``error`` object of a response."""
-    text = str(error.get("message"))
-    if error.get("code") == "not_enough_survivors":
-        reason = error.get("reason") or _released_reason(text)
-        if reason in tuple(Risk):
-            return UnsafePromotionError(message, Risk(str(reason)))
+    reason = error.get("reason")
+    if error.get("code") == "not_enough_survivors" and reason in tuple(Risk):
+        return UnsafePromotionError(message, Risk(str(reason)))
     if error.get("code") == "too_large":
         return TooLargeError(message)
-    if text.startswith("body.dry_run: Extra inputs"):
-        return NoDryRunError(message)
     return RefusedError(message)
-
-
-def _released_reason(text: str) -> Risk | None:
-    """Return the risk that a node up to version 0.2.0 describes, if force would override it."""
-    if "use force" not in text or "no node that answers holds" in text:
-        return None
-    if "electors have to answer" in text:
-        return Risk.NO_MAJORITY
-    return Risk.ONLY_ON_LEADER if "write quorum of 0" in text else Risk.TOO_FEW_FOLLOWERS

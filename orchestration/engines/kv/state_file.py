@@ -44,7 +44,7 @@ class ClusterRecord:
         start_id: the START_ID of its local nodes, which no other process has.
         place: where local nodes were started; None for containers.
         owner: the process of the ``web`` that started it; None for ``up``.
-        spec: None if a released version started it.
+        spec: None if a version up to 0.2.0 started it.
     """
 
     engine: cluster_spec.Place

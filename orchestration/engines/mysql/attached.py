@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.journal import recorded_settings
+from orchestration.engines.base.journal_migration import key_in_use
 from orchestration.engines.base.record import Record
-from orchestration.engines.base.released_journal import key_in_use
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed

@@ -47,7 +47,7 @@ def reveal(rows_of: Callable[[str], Sequence[tuple[Any, ...]]]) -> Revealed:
     is_waiting = settings.get(dialect.status) == "ON"
     clients = int(settings.get(dialect.clients, 0))
     if settings.get(dialect.wait_without_replicas) == "ON":
-        del settings[dialect.wait_without_replicas]  # the default, which earlier versions omit
+        del settings[dialect.wait_without_replicas]  # the default, which runs do not store
     elif dialect.wait_without_replicas in settings and not clients:
         is_waiting = False  # although MariaDB's status stays ON
     return Revealed(

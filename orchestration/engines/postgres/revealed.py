@@ -64,7 +64,7 @@ WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$'
 
 
 class Reading(NamedTuple):
-    """A `Revealed` with its settings parsed. Runs up to version 0.4.0 have only ``k``.
+    """A `Revealed` with its settings parsed. A run may have recorded only ``k``.
 
     Attributes:
         source: the file that sets ``standby_names`` if visible, or else ``pg_settings.source``.

@@ -11,7 +11,7 @@ WAIT: Final = "wait"
 """The address's command without its timeout, or ""; missing if the address does not decide it."""
 SERVICE: Final = "sentinel_service"
 APPEND_ONLY: Final = "appendonly"
-"""The primary's "yes" or "no"; missing without the right to run INFO, and up to version 0.8.0."""
+"""The primary's "yes" or "no"; missing if it is unknown, as without the right to run INFO."""
 
 # A promoted replica keeps the ID of its former primary's history as the second one.
 _ID_FIELDS: Final = ("run_id", "master_replid", "master_replid2")

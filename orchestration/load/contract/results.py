@@ -334,6 +334,5 @@ class TimelineTail:
 
 
 def _parse_row(line: str) -> TimelineRow:
-    """Rows of earlier versions lack the last columns."""
     kinds: Any = (float, *[int] * 6, *[float] * 3, str, float)
-    return TimelineRow(*(kind(cell) for kind, cell in zip(kinds, line.split(","), strict=False)))
+    return TimelineRow(*(kind(cell) for kind, cell in zip(kinds, line.split(","), strict=True)))

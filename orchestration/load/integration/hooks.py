@@ -25,9 +25,7 @@ from locust.event import Events
 from locust.runners import STATE_RUNNING, STATE_SPAWNING, WorkerRunner
 from locust.util.timespan import parse_timespan
 from locust.web import WebUI
-from werkzeug.datastructures import ImmutableMultiDict
 
-from orchestration.compat import renamed
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.plan import (
@@ -53,7 +51,7 @@ from orchestration.load.integration.locust_stats import (
     update_locust_stats,
 )
 from orchestration.load.integration.missing_tasks import abort_without_task
-from orchestration.load.integration.options import FORM_FIELDS, OLD_WORDS, add_options, plan_from
+from orchestration.load.integration.options import FORM_FIELDS, add_options, plan_from
 from orchestration.load.integration.process import prepare_process
 from orchestration.load.integration.quorum_rows import QuorumRows
 from orchestration.load.integration.source_lines import location
@@ -161,8 +159,6 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
     user_folders.restore()
     if _state(environment).coordinator.is_worker:
         return
-    if OLD_WORDS:
-        logger.warning("%s", renamed.warning(OLD_WORDS))
     environment.host = environment.host or _host_of_users(environment)
     if options is not None:
         _let_users_select_closed_loop(options)
@@ -206,8 +202,8 @@ def _let_users_select_closed_loop(options: Namespace) -> None:
     if (options.num_users or 0) > processes and not getattr(options, "is_rate_chosen", True):
         logger.warning(
             "--users selects a closed loop, in which the users send requests without a rate limit. "
-            "For the fixed rate that was the default up to version 0.6.0, pass --rate 100. To keep "
-            "the closed loop without this warning, pass --rate 0."
+            "For a fixed rate, pass --rate. To keep the closed loop without this warning, pass "
+            "--rate 0."
         )
         options.rate = 0.0
 
@@ -288,8 +284,6 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
     if _is_before_login(web_ui):
         return None
     options = vars(environment.parsed_options or object())
-    sent = renamed.settings(request.form.to_dict(flat=False), renamed.LOAD_SETTINGS)
-    request.form = ImmutableMultiDict(sent)  # Locust reads the current names
     runner = environment.runner
     is_edit = runner is not None and runner.state in {STATE_SPAWNING, STATE_RUNNING}
     try:

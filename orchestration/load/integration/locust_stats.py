@@ -39,7 +39,7 @@ def has_listeners(environment: Environment) -> bool:
 
 
 def fire_request_events(environment: Environment, exchanges: Iterable[Exchange]) -> None:
-    """Fires an event for each request; its `context` is for listeners of earlier versions."""
+    """Fires an event for each request."""
     for exchange in exchanges:
         request_type, name = _columns(environment, exchange.request.operation)
         REQUEST_START_NS.set(exchange.intended_ns)
@@ -49,7 +49,7 @@ def fire_request_events(environment: Environment, exchanges: Iterable[Exchange])
             response_time=(exchange.end_ns - exchange.intended_ns) / NS_PER_MS,
             response_length=0,
             exception=exchange.outcome if exchange.error else None,
-            context={"requests": 1},
+            context={},
         )
 
 

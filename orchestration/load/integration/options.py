@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import Field, fields
 from typing import TYPE_CHECKING, Any, override
 
-from orchestration.compat import renamed
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan
 
 if TYPE_CHECKING:
@@ -26,9 +25,6 @@ SETTINGS = {_name_of(setting): setting for setting in _IN_GROUPS}
 FORM_FIELDS = {
     name for name, setting in SETTINGS.items() if setting.metadata.get("is_in_form", True)
 }
-
-OLD_WORDS: dict[str, str] = {}
-"""Old names and values on this process's command line, each with the new one."""
 
 
 def add_options(
@@ -57,10 +53,6 @@ def add_options(
             include_in_web_ui=name in FORM_FIELDS - {*left_out},
             **keywords,
         )
-        for old in (old for old, new in renamed.LOAD_SETTINGS.items() if new == name):
-            keywords |= {"dest": name, "action": _OldName, "include_in_web_ui": False}
-            hidden = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
-            parser.add_argument(renamed.option_of(old), **hidden, **keywords)
     # The form must not set the next two: a request could import any module, or write anywhere.
     parser.add_argument(
         "--engine",
@@ -76,7 +68,7 @@ def add_options(
         include_in_web_ui=False,
     )
     parser.set_defaults(is_rate_chosen="rate" in defaults, is_engine_chosen="engine" in defaults)
-    parser.set_defaults(**renamed.settings(defaults, renamed.LOAD_SETTINGS))
+    parser.set_defaults(**defaults)
 
 
 class _Chosen(argparse.Action):
@@ -95,27 +87,8 @@ class _Chosen(argparse.Action):
         setattr(namespace, f"is_{self.dest}_chosen", True)
 
 
-class _OldName(argparse.Action):
-    """Stores the value of an option that was given by its old name, and notes the name."""
-
-    @override
-    def __call__(
-        self,
-        parser: argparse.ArgumentParser,
-        namespace: argparse.Namespace,
-        values: object,
-        option_string: str | None = None,
-    ) -> None:
-        """Locust parses its options several times, so that this is called several times."""
-        del parser
-        setattr(namespace, self.dest, values)
-        if option_string is not None:
-            OLD_WORDS[option_string] = renamed.option_of(self.dest)
-
-
 def plan_from(values: Mapping[str, Any]) -> LoadPlan:
     """The plan with the values of options or form fields; a ValueError names an invalid one."""
-    values = renamed.settings(values, renamed.LOAD_SETTINGS)
     present = {name: setting for name, setting in SETTINGS.items() if name in values}
     fields: dict[str, Any] = {
         setting.name: _parsed(setting, values[name]) for name, setting in present.items()
@@ -141,7 +114,6 @@ def _checked(name: str, setting: Field[Any]) -> Callable[[str], object]:
     )
 
     def convert(text: str) -> object:
-        text = renamed.settings({name: text}, noted=OLD_WORDS)[name]
         try:
             plan_from({name: text})
         except ValueError as error:

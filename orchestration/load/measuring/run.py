@@ -13,7 +13,6 @@ import gevent
 from gevent import Greenlet
 from gevent.event import Event
 
-from orchestration.compat import renamed
 from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.results import TimelineRow, TrialResult
 from orchestration.load.contract.workload import (
@@ -32,8 +31,6 @@ from orchestration.load.sending.client import (
     NS_PER_MS,
     NS_PER_S,
     Client,
-    Exchange,
-    Leader,
     Request,
     now_ns,
 )
@@ -92,14 +89,6 @@ class Run:
         # all of them, and delay requests by tens of milliseconds.
         gc.collect()
         gc.freeze()
-
-    @property
-    def leader(self) -> Leader:
-        """For scenarios of version 0.1."""
-        if not Exchange.asks_leader:
-            Exchange.asks_leader = True
-            logger.warning("%s", renamed.warning(renamed.IN_SCENARIOS))
-        return Leader()
 
     def lead(self, target: str) -> None:
         """Sends to another leader from now on."""

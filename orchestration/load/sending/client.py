@@ -10,15 +10,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, ClassVar, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import gevent.monkey
 from gevent import get_hub
-from greenlet import getcurrent, greenlet  # type: ignore[import-untyped]
 
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.sleeping import SLEEP_SHARE
-from orchestration.load.drivers.base import Delete, DriverError, Read, Write
+from orchestration.load.drivers.base import DriverError
 
 Series = Generator[Any, Any]
 """Yields operations and receives the outcome of each; a failure is raised at its `yield`."""
@@ -51,10 +50,8 @@ class Exchange:
         user: its sender in a closed loop.
         node: the receiver of `ready`, the encoded operation; `make_ready` sets both.
         queued_behind: how many connections were busy if it had to wait for one; otherwise 0.
-        asks_leader: whether functions of scenarios may use `Leader`, as in version 0.1.
     """
 
-    asks_leader: ClassVar = False
     __slots__ = (
         "_series",
         "end_ns",
@@ -95,7 +92,7 @@ class Exchange:
         if not callable(work):
             return work
         try:
-            self._series = _series_of_calls(work) if self.asks_leader else work()
+            self._series = work()
         except Exception as error:  # noqa: BLE001 - the recorder counts a scenario's errors
             return self.end(error)
         return self.advance(None)
@@ -123,37 +120,6 @@ class Exchange:
         self.outcome = outcome
         if isinstance(outcome, Exception):
             self.error = outcome.code if isinstance(outcome, DriverError) else GENERATOR_ERROR
-
-
-class Leader:
-    """Blocking calls to the leader, which functions of a `Request` could use in version 0.1."""
-
-    def write(self, key: str, value: str, idempotency_key: str | None = None) -> Any:
-        return self._ask(Write(key, value, idempotency_key))
-
-    def read(self, key: str) -> Any:
-        return self._ask(Read(key))
-
-    def delete(self, key: str) -> Any:
-        return self._ask(Delete(key))
-
-    def _ask(self, operation: Any) -> Any:
-        return getcurrent().parent.switch(operation)
-
-
-def _series_of_calls(function: Callable[[], Any]) -> Series:
-    """Runs a function in a greenlet, and yields the operations that it calls on `Leader`."""
-    caller = greenlet(function)
-    call = caller.switch()
-    while not caller.dead:
-        try:
-            outcome = yield call
-        except Exception as error:  # noqa: BLE001 - the function handles it
-            call = caller.throw(error)
-        else:
-            call = caller.switch(outcome)
-    if isinstance(call, Generator):  # the function returned a `Series` itself
-        yield from call
 
 
 # --------------------------------------------------------------------------------------------------

@@ -150,10 +150,6 @@ class PollingClient(GreenletClient):
         super().close()
 
     def send(self, exchange: Exchange) -> None:
-        if exchange.asks_leader:  # such a function must stay in the greenlet that began it
-            self.without_arrival_time += 1
-            super().send(exchange)
-            return
         self.in_flight += 1
         self._unfinished.add(exchange)
         exchange.start_ns = now_ns()

@@ -8,7 +8,7 @@ from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.errors import UsageError
 from orchestration.runner.custom import initialize_database, make_room_for
-from orchestration.runner.released_init import used_objects
+from orchestration.runner.init_objects import used_objects
 
 ORDERS = "CREATE TABLE orders (id int);\n"
 TABLES = """

@@ -35,7 +35,7 @@ def test_failed_import_names_the_versions_and_not_the_file(install_locust, tmp_p
         inspect_locustfile(path)
     message = str(refusal.value)
     assert message.startswith(f"Locust {version} is installed, but Quorumeter supports only")
-    assert ">=2.48" in message
+    assert ">=2.49" in message
     assert "cannot import name" in message
     assert "shop.py" not in message
 

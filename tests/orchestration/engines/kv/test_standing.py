@@ -302,14 +302,14 @@ def test_down_tolerates_nodes_that_already_exited(state, place):
     """They exited on their own or in a reboot; the command says so, and forgets the cluster."""
     keep(state, NOBODY, place=place)
     with control() as client:
-        assert background.stop_nodes(state, client) == "Ended 0 of 2 nodes; 2 had ended before."
+        assert background.stop_nodes(state, client) == "Stopped 0 of 2 nodes; 2 had already exited."
     assert state.read() is None
 
 
 def test_down_ends_the_processes_that_up_started(state, node):
     """And forgets the cluster then."""
     keep(state, node)
-    assert background.stop_nodes(state, control()) == "Ended 2 of 2 nodes."
+    assert background.stop_nodes(state, control()) == "Stopped 2 of 2 nodes."
     assert (processes.find(node), state.read()) == (None, None)
 
 
@@ -388,7 +388,7 @@ def test_a_node_that_is_exiting_counts_as_ended(state, node, monkeypatch, is_den
 
     keep(state, node)
     monkeypatch.setattr(processes, "has_variable", exit_meanwhile)
-    assert background.stop_nodes(state, control()) == "Ended 0 of 2 nodes; 2 had ended before."
+    assert background.stop_nodes(state, control()) == "Stopped 0 of 2 nodes; 2 had already exited."
     assert state.read() is None
 
 

@@ -1,1 +1,0 @@
-"""Interfaces and file formats that exist only for released versions."""

@@ -1,0 +1,50 @@
+"""The last release, whose documented interface must still work, and the intended breaks of it.
+
+After a release, set `COMMIT`, run ``write_baseline.py``, and empty `BREAKS`.
+"""
+
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+COMMIT = "f160bd3e"
+FOLDER = Path(__file__).parent / COMMIT
+
+
+class Break(NamedTuple):
+    """A change that a program for the baseline can notice.
+
+    Attributes:
+        step: what ``docs/upgrading.md`` tells the user to do, or to use instead.
+        names: the lines of ``options.txt``, ``fields.txt``, ``imports.txt`` or ``sessions.txt``
+            that no longer hold.
+        fields: the names that are gone from plans and stored results.
+        commands: a pattern for the command lines whose defaults have changed.
+        defaults: the name, the old value and the new value of each of those.
+    """
+
+    step: str
+    names: tuple = ()
+    fields: tuple = ()
+    commands: str = ""
+    defaults: tuple = ()
+
+    def explains(self, command, name, old, new):
+        if name.rpartition(".")[2] in self.fields:
+            return new == "missing"
+        return bool(re.search(self.commands, command)) and (name, old, new) in self.defaults
+
+
+BREAKS = (
+    Break("`--follower-failures`", names=("chaos --further",)),
+    Break("`--after-ack`", names=("chaos --aimed",)),
+    Break("`node restore-disk`", names=("node action mend-disk",)),
+    Break("`record_count`", fields=("keys",)),
+    Break("`request_distribution`", fields=("key_choice",)),
+    Break("`total_requests`", fields=("total_writes",)),
+    Break("`headline_ok`", fields=("writes",)),
+    Break("`cost_ms`", fields=("difference_ms",)),
+    Break("`disk_cost_ms`", fields=("over_memory_ms",)),
+    Break("`uncorrected_samples`", fields=("seen",)),
+)
+REMOVED_FIELDS = {name for each in BREAKS for name in each.fields}
