@@ -9,7 +9,6 @@ quorum, so other checkouts of that item wait, too.
 from random import randint
 
 from locust import task
-
 from orchestration.load.sql import SqlUser
 
 

@@ -108,9 +108,13 @@ def read_chunks(path: Path, kind: FileKind) -> Iterator[bytes]:
 
 
 def read_lines(path: Path, kind: FileKind) -> Iterator[bytes]:
+    return lines_of(read_chunks(path, kind))
+
+
+def lines_of(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield each line with its line end, which the last one may lack."""
     parts: list[bytes] = []
-    for chunk in read_chunks(path, kind):
+    for chunk in chunks:
         for part in BytesIO(chunk):
             parts.append(part)
             if part.endswith(b"\n"):

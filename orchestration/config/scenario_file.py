@@ -31,11 +31,11 @@ from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.target import parse_target
 from orchestration.config.thresholds import Threshold, parse_thresholds
+from orchestration.decoding import NotTextError, decode_text
 from orchestration.engines.interface.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
 from orchestration.input_files import SCENARIO, read_bytes
 from orchestration.load.contract.passwords import has_password
-from orchestration.system.encoding import to_utf8
 from orchestration.text import count, series
 
 SHIPPED = Path(__file__).with_name("shipped")
@@ -68,13 +68,13 @@ def _find(name_or_path: str) -> tuple[str, str]:
             )
         return f"{name_or_path}.toml", shipped.read_text(encoding="utf-8")
     try:
-        return str(path), to_utf8(read_bytes(path, SCENARIO)).decode().replace("\r\n", "\n")
+        return str(path), decode_text(read_bytes(path, SCENARIO)).replace("\r\n", "\n")
     except OSError as problem:
         raise UsageError(
             f"Cannot read the scenario file {path}: {problem.strerror}. Check the path."
         ) from problem
-    except UnicodeDecodeError as problem:
-        raise UsageError(f"{path} is not UTF-8 text. Save the scenario file as UTF-8.") from problem
+    except NotTextError as problem:
+        raise UsageError(f"Cannot read {path}: {problem}.") from problem
 
 
 def _typed(parse: Callable[[str, str], Any], separator: str = ":") -> Read:
@@ -363,12 +363,12 @@ def _by_key(values: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
 
 def _suggest_setting(key: str) -> str:
     """A hint about an unknown setting: the right table, or a similar name."""
-    wanted = key.lower().replace("-", "_")
-    name = wanted.rpartition(".")[2]
-    same_name = [candidate for candidate in KEYS if candidate.rpartition(".")[2] == name]
-    similar = same_name or difflib.get_close_matches(wanted, KEYS, 1)
+    name = key.lower().replace("-", "_").rpartition(".")[2]
+    names = {candidate.rpartition(".")[2]: candidate for candidate in reversed(KEYS)}
+    # Without the table, which would make any two of its settings similar.
+    similar = difflib.get_close_matches(name, names, 1)
     if not similar:
         return "See docs/reference/scenarios.md for all settings."
-    table, _, last = similar[0].rpartition(".")
+    table, _, last = names[similar[0]].rpartition(".")
     where = f"in [{table}]" if table else "above the first table"
     return f"Did you mean {last} {where}?"

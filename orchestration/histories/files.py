@@ -6,6 +6,7 @@ import re
 import sys
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
+from io import BytesIO
 from pathlib import Path
 from random import Random
 from typing import Any, Final
@@ -13,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from orchestration import input_files
+from orchestration.decoding import NotTextError, as_utf8
 from orchestration.histories import jepsen
 from orchestration.histories.edn import first_value, read_edn
 from orchestration.histories.operation import History, HistoryError, Operation, excerpt
@@ -108,19 +110,21 @@ _HEAD_BYTES = 4096
 
 def parse(data: bytes) -> History:
     try:
-        return _parse_any_format(data)
+        return _parse_any_format(join_chunks(as_utf8(input_files.chunks_of(BytesIO(data)))))
+    except (NotTextError, UnicodeDecodeError) as problem:
+        raise HistoryError(str(NotTextError())) from problem
     except RecursionError:
         raise HistoryError("its brackets are nested too deeply") from None
 
 
 def _parse_any_format(data: bytes) -> History:
     # A machine that crashed may have left zeros at the end.
-    data = data.removeprefix(_MARK).rstrip(b"\0")
+    data = data.rstrip(b"\0")
     if _EMPTY.match(data):
         return History([])
     head = data[:_HEAD_BYTES]
     if b"\0" in head:
-        raise HistoryError(_NO_UTF8)
+        raise NotTextError
     if _ETCD.search(head):
         raise HistoryError(
             "the file contains transactions from etcd's own tests. Only histories of reads and "
@@ -130,11 +134,7 @@ def _parse_any_format(data: bytes) -> History:
         return _read_records(data.splitlines(), "line")
     if _ARRAY.match(data):
         return _read_records(_elements(data), "element")
-    try:
-        # A truncated file may end in the middle of a character.
-        text, _ = codecs.utf_8_decode(data)
-    except UnicodeDecodeError:
-        raise HistoryError(_NO_UTF8) from None
+    text, _ = codecs.utf_8_decode(data)  # a truncated file may end in the middle of a character
     if not _EDN.match(data):
         lines = _COLUMNS.findall(text)
         if not lines:
@@ -153,9 +153,6 @@ def _parse_any_format(data: bytes) -> History:
     else:
         events, is_cut = read_edn(text)
     return _with_cut(jepsen.parse_events(events), is_cut=is_cut)
-
-
-_NO_UTF8 = "the file is not valid UTF-8. Convert it to UTF-8"
 
 
 # --------------------------------------------------------------------------------------------------
@@ -259,8 +256,8 @@ def _events(records: Sequence[bytes], unit: str) -> Iterator[Any]:
         try:
             if bytes(record).strip():
                 yield msgspec.json.decode(record)
-        except ValueError:
-            raise HistoryError(f"{unit} {number} is not valid JSON") from None
+        except ValueError as error:
+            raise HistoryError(f"{unit} {number} {_problem(record, error)}") from None
 
 
 def _object(record: bytes) -> dict[str, Any]:
@@ -290,10 +287,10 @@ def _is_head(record: bytes) -> bool:
 
 
 def _problem(record: bytes, error: ValueError) -> str:
-    if isinstance(error, UnicodeDecodeError):
-        return "is not valid UTF-8. Convert the file to UTF-8"
     try:
-        decoded = msgspec.json.decode(record)
+        decoded = msgspec.json.decode(bytes(record).decode())
+    except UnicodeDecodeError:
+        return "is not valid UTF-8. Save the file as UTF-8"
     except ValueError:
         return "is not valid JSON. Each line must be one complete operation, as `jq -c .` writes it"
     if not isinstance(decoded, dict):

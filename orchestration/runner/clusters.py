@@ -18,6 +18,7 @@ from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
+from orchestration.decoding import NotTextError, decode_text
 from orchestration.engines.background import lookup
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.capabilities import (
@@ -35,7 +36,6 @@ from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.errors import CleanupError, ClusterError, UsageError
 from orchestration.input_files import CREDENTIALS, read_bytes
 from orchestration.shell import quote
-from orchestration.system.encoding import to_utf8
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import series
 
@@ -284,12 +284,11 @@ def _read_password(path: Path) -> str:
                 f"  chmod 600 {quote(str(path))}"
             )
         read = read_bytes if stat.S_ISREG(mode) else _read_once
-        return to_utf8(read(path, CREDENTIALS)).decode().strip()
+        return decode_text(read(path, CREDENTIALS)).strip()
     except OSError as problem:
         raise UsageError(f"--password-file {path} cannot be read: {problem.strerror}.") from problem
-    except UnicodeDecodeError:
-        # Python's message would quote a byte of the password.
-        raise UsageError(f"--password-file {path} cannot be read: it is not UTF-8 text.") from None
+    except NotTextError as problem:
+        raise UsageError(f"--password-file {path} cannot be read: {problem}.") from problem
 
 
 class ClusterGroup:

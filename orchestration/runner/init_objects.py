@@ -2,10 +2,12 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from orchestration.input_files import INIT_SCRIPT, read_lines
+from orchestration.decoding import NotTextError, as_utf8
+from orchestration.input_files import INIT_SCRIPT, lines_of, read_chunks
 
 # The user has the schema's name too, as in "OWNER TO quorumeter".
 _SCHEMA: Final = re.compile(
@@ -47,12 +49,16 @@ def _lines(script: Path, working_folder: Path, seen: set[Path]) -> Iterator[byte
     if not script.is_file() or script.resolve() in seen:
         return
     seen.add(script.resolve())
-    for stored_line in read_lines(script, INIT_SCRIPT):
-        # In UTF-16, every other byte is zero.
-        line = stored_line.translate(None, b'\0"`').partition(b"--")[0]
+    for stored_line in _stored_lines(script):
+        line = stored_line.translate(None, b'"`').partition(b"--")[0]
         if include := _INCLUDE.match(line):
             name = include["file"].strip().decode(errors="replace")
             for folder in (working_folder, script.parent):
                 yield from _lines(folder / name, working_folder, seen)
         else:
             yield line
+
+
+def _stored_lines(script: Path) -> Iterator[bytes]:
+    with suppress(NotTextError):  # running the script reports that
+        yield from lines_of(as_utf8(read_chunks(script, INIT_SCRIPT)))

@@ -47,7 +47,8 @@ def prepare_streams() -> None:
 def _encoding_of_pipes(stream: TextIO) -> str | None:
     """The encoding that a pipe's reader expects, where Python's default is wrong."""
     if sys.platform == "win32":
-        is_configured = sys.flags.utf8_mode or "PYTHONIOENCODING" in os.environ
+        # Not sys.flags.utf8_mode, which Python 3.15 sets by default.
+        is_configured = os.environ.get("PYTHONUTF8") == "1" or "PYTHONIOENCODING" in os.environ
         if not (is_configured or stream.isatty()):
             page = ctypes.windll.kernel32.GetConsoleOutputCP()
             return f"cp{page}" if page else None
@@ -151,14 +152,8 @@ def wrapped(text: str, console: Console) -> str:
 
 
 def print_json(text: str) -> None:
-    """Print JSON on stdout; characters that the encoding lacks are escaped."""
-    try:
-        text.encode(sys.stdout.encoding or "utf-8")
-    except UnicodeEncodeError:
-        text = f"{json.dumps(json.loads(text), indent=2)}\n"
-    # The console would write some of these as \x7f, which is not JSON.
-    text = _INVISIBLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
-    make_console().out(text, end="", highlight=False)
+    """Print JSON on stdout, in ASCII, which a pipe's reader understands in any encoding."""
+    make_console().out(json.dumps(json.loads(text), indent=2), highlight=False)
 
 
 def is_reader_gone(error: OSError, *, was_terminal: bool = False) -> bool:

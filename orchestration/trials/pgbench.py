@@ -21,11 +21,12 @@ import psutil
 from orchestration import shell
 from orchestration.config.custom_workload import CustomWorkload, split_weight
 from orchestration.config.scenario import PlannedTrial, Scenario
+from orchestration.decoding import NotTextError, decode_text
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import ClusterError, UsageError
-from orchestration.input_files import PGBENCH_SCRIPT, read_bytes
+from orchestration.input_files import PGBENCH_SCRIPT, read_bytes, why_unreadable
 from orchestration.load.contract.results import (
     TimelineRow,
     TimelineWriter,
@@ -34,7 +35,6 @@ from orchestration.load.contract.results import (
 )
 from orchestration.system import processes
 from orchestration.system.cores import Cores
-from orchestration.system.encoding import encoding_advice, to_utf8, utf8_file
 from orchestration.system.processes import Child
 from orchestration.text import count, series
 from orchestration.trials.locust import POLL_INTERVAL_S, LoadgenError, OnPoll, TrialRunner
@@ -95,9 +95,20 @@ class Script(NamedTuple):
         return not Path(self.source).is_absolute()
 
     def prepare_option(self, copy: Path) -> str:
-        source = self.source if self.is_built_in else utf8_file(Path(self.source), copy)
+        source = self.source if self.is_built_in else copy
+        if not self.is_built_in:  # pgbench accepts neither UTF-16 nor a byte order mark
+            copy.write_bytes(_read_script(Path(self.source)).encode())
         # The weight is always added, or pgbench would take an @ in the path for its beginning.
         return f"--{'builtin' if self.is_built_in else 'file'}={source}@{self.weight}"
+
+
+def _read_script(path: Path) -> str:
+    try:
+        return decode_text(read_bytes(path, PGBENCH_SCRIPT))
+    except OSError as problem:
+        raise UsageError(why_unreadable(path, problem)) from problem
+    except NotTextError as problem:
+        raise UsageError(f"Cannot read {path}: {problem}.") from problem
 
 
 class Options(NamedTuple):
@@ -185,7 +196,7 @@ class Pgbench:
         for index, word in enumerate(arguments):
             if isinstance(word, str):
                 command.append(word)
-            else:  # a script in another encoding is first copied as UTF-8
+            else:
                 command.append(word.prepare_option(output.with_name(COPY_NAME.format(index))))
         process = processes.spawn(command, environment, output, cores, folder=Path.cwd())
         try:
@@ -328,8 +339,6 @@ def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
 
 def _context(scenario: Scenario, script: Script, exit_code: int, url: str) -> str:
     """Return a line with what pgbench cannot know about a failure, or ""."""
-    if not script.is_built_in and (advice := encoding_advice(Path(script.source))):
-        return advice
     if scenario.cluster.attached is None:
         init = "after" if _workload_of(scenario).init else "without"
         return f"\nThe script ran in the database postgres of a new cluster, {init} --init."
@@ -385,13 +394,12 @@ def _line_of(pgbench: Pgbench, script: Path, command: int, url: str) -> int | No
 
     The per-command report quotes their first lines, even inside a branch that is not executed.
     """
-    source = to_utf8(read_bytes(script, PGBENCH_SCRIPT))
+    text = _read_script(script)
     with tempfile.TemporaryDirectory(prefix="quorumeter-pgbench-") as folder:
         disabled = Path(folder, "disabled.sql")
-        disabled.write_bytes(b"\\if false\n" + source + b"\n\\endif\n")
+        disabled.write_bytes(f"\\if false\n{text}\n\\endif\n".encode())
         options = pgbench.load_options([Script(str(disabled), 1)])
         _, report = pgbench.run(*options, "--transactions=1", "-r", url)
-    text = source.decode(errors="replace")
     # The report omits the backslash of \; in a compound command.
     beginnings = [quoted.partition(";")[0] for quoted in _REPORTED_COMMAND.findall(report)[1:-1]]
     starts = {match.end(1) for match in _BEFORE_COMMAND.finditer(text)}

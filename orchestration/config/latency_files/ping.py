@@ -7,10 +7,10 @@ from typing import Final
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
 from orchestration.text import count, exact
 
-LOCAL_UNITS: Final = ("мс", "毫秒", "ミリ秒")
 _NUMBER: Final = r"\d+(?:[.,]\d+)?"
-# Windows in Spanish cuts "tiempo<1ms" off after the m.
-_UNIT: Final = rf"(?:ms|{'|'.join(LOCAL_UNITS)}|m\b)"
+# Windows in Spanish cuts "tiempo<1ms" off after the m. French puts a no-break space before
+# "ms", which is another character if the code page was guessed wrong.
+_UNIT: Final = r"(?:[^\0-~]?ms|мс|毫秒|ミリ秒|m\b)"
 # "time=0.31 ms", "Zeit=2ms", "temps=1,2 ms", "time<1ms".
 _PING_TIME: Final = re.compile(rf"([=<])\s*({_NUMBER})\s*{_UNIT}", re.IGNORECASE)
 # From fping -c, as in "db2 : [0], 64 bytes, 2.04 ms (2.04 avg, 0% loss)"

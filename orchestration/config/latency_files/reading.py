@@ -1,25 +1,26 @@
-"""Opens a file of round-trip times in any encoding, and checks that the times can be used."""
+"""Opens a file of round-trip times, and checks that the times can be used."""
 
-import re
 import statistics
 from pathlib import Path
 from typing import Final
 
 from orchestration.config import limits
-from orchestration.config.latency_files.ping import LOCAL_UNITS, read_ping_output
+from orchestration.config.latency_files.ping import read_ping_output
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
 from orchestration.config.latency_files.table import FORMATS, read_table
+from orchestration.decoding import guess_text
 from orchestration.errors import UsageError
 from orchestration.input_files import ROUND_TRIPS, read_bytes, why_unreadable
-from orchestration.system.encoding import to_utf8
 from orchestration.text import count, fixed, latency_decimals, ms, series
 
 # With fewer samples the slowest tenth is unknown.
 LEAST_ROUND_TRIPS: Final = 10
 # Below this median, whole milliseconds are off by more than 10%.
 _COARSE_BELOW_MS: Final = 5
-# Windows console code pages in which ping does not write "ms".
-_CODE_PAGES: Final = ("cp866", "cp1251", "gbk", "cp950", "cp932")
+# On Windows, ping writes in the console's code page, and spreadsheets in that of the system. A few
+# characters cannot tell code pages apart, and the µ in a header must not be missed.
+_OF_PING: Final = ("cp850", "cp1252", "cp866", "cp1251", "gbk", "cp950", "cp932")
+_OF_TABLES: Final = ("cp1252",)
 _FINER: Final = (
     "Measure with psping or with ping on Linux, or pass the lowest and highest round-trip time in "
     "ms, such as 0.2:1."
@@ -36,9 +37,9 @@ def read_round_trips(path: Path) -> Samples:
         data = read_bytes(path, ROUND_TRIPS)
     except OSError as problem:
         raise UsageError(why_unreadable(path, problem)) from problem
-    lines = _decoded(data).splitlines()
     try:
-        return _checked(read_ping_output(lines) or read_table(lines))
+        samples = read_ping_output(guess_text(data, _OF_PING).splitlines())
+        return _checked(samples or read_table(guess_text(data, _OF_TABLES).splitlines()))
     except UnreadableError as problem:
         raise UsageError(f"{path} {problem}") from None
 
@@ -56,19 +57,6 @@ def describe(path: Path, samples: Samples) -> list[str]:
     if samples.skipped:
         read += f" Skipped {series(samples.skipped)}."
     return [read, *(f"Warning: {path}: {warning}" for warning in samples.warnings)]
-
-
-def _decoded(data: bytes) -> str:
-    """PowerShell's ``>`` writes UTF-16, and that of cmd.exe the console's code page."""
-    try:
-        return to_utf8(data).decode()
-    except UnicodeDecodeError:
-        pass
-    local_time = re.compile(rf"\d ?(?:{'|'.join(LOCAL_UNITS)})")
-    texts = (data.decode(code_page, errors="replace") for code_page in _CODE_PAGES)
-    # In the console code pages, FF is the no-break space that French puts before "ms".
-    western = data.replace(b"\xff", b" ").decode("cp1252", errors="replace")
-    return next(filter(local_time.search, texts), western)
 
 
 def _checked(samples: Samples) -> Samples:

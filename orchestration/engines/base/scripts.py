@@ -5,10 +5,13 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import IO, cast
 
+from orchestration.decoding import NotTextError, as_utf8
 from orchestration.errors import ClusterError, UsageError
-from orchestration.system.encoding import encoding_advice, utf8_file
+from orchestration.input_files import INIT_SCRIPT, read_chunks
 from orchestration.system.processes import TAIL_LINES
+from orchestration.system.terminal import is_reader_gone
 
 
 def run_client(
@@ -33,28 +36,52 @@ def run_client(
             f"--init requires the database's client program, but {program} does not exist. "
             f"Install the package that contains {program.name}."
         )
-    with (
-        tempfile.TemporaryDirectory(prefix="quorumeter-init-") as folder,
-        utf8_file(script, Path(folder, script.name)).open("rb") as statements,
-    ):
-        process = subprocess.run(  # noqa: S603 - a program of the engine
-            [str(word) for word in command],
-            stdin=statements,
-            capture_output=True,
-            encoding="utf-8",
-            errors="replace",
-            check=False,
-            cwd=script.parent,
-            env=environment,
-        )
-    if not process.returncode:
+    try:
+        exit_code, stdout, stderr = _run(command, script, environment)
+    except NotTextError as problem:
+        raise UsageError(f"Cannot read {script}: {problem}.") from problem
+    if not exit_code:
         return
-    if error := error_pattern.search(process.stderr):
+    if error := error_pattern.search(stderr):
         file = script.parent / (error.groupdict().get("file") or script.name)
         raise UsageError(
             f"--init failed at {file}, line {error['line']}: {error['message'].strip()}"
-            + encoding_advice(script)
         )
     # psql explains on stdout that it cannot read an archive of pg_dump.
-    last_lines = "\n".join((process.stderr or process.stdout).strip().splitlines()[-TAIL_LINES:])
+    last_lines = "\n".join((stderr or stdout).strip().splitlines()[-TAIL_LINES:])
     raise ClusterError(f"{program.name} could not run {script}:\n{last_lines}")
+
+
+def _run(
+    command: Sequence[str | Path], script: Path, environment: Mapping[str, str]
+) -> tuple[int, str, str]:
+    """Return the client's exit code, stdout and stderr. A dump may be too large for a copy."""
+    with (
+        tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as stdout,
+        tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as stderr,
+        subprocess.Popen(  # noqa: S603 - a program of the engine
+            command,
+            stdin=subprocess.PIPE,
+            stdout=stdout,
+            stderr=stderr,
+            cwd=script.parent,
+            env=environment,
+        ) as client,
+    ):
+        try:
+            _feed(cast("IO[bytes]", client.stdin), script)
+            client.wait()
+        finally:
+            client.kill()
+        stdout.seek(0)
+        stderr.seek(0)
+        return client.returncode, stdout.read(), stderr.read()
+
+
+def _feed(pipe: IO[bytes], script: Path) -> None:
+    try:
+        with pipe:
+            pipe.writelines(as_utf8(read_chunks(script, INIT_SCRIPT)))
+    except OSError as problem:
+        if not is_reader_gone(problem):  # a client exits at the first statement that fails
+            raise

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
+from orchestration.decoding import NotTextError, decode_text
 from orchestration.engines.interface.address import (
     AddressUse,
     check_named_file,
@@ -45,7 +46,6 @@ from orchestration.load.contract.mysql.url import (
     parse_url,
     server_of,
 )
-from orchestration.system.encoding import to_utf8
 
 USER: Final = "quorumeter"
 OPTION_FILE: Final = "~/.my.cnf"
@@ -207,7 +207,9 @@ def _read_group(path: Path) -> dict[str, str]:
     from pymysql.optionfile import Parser  # noqa: PLC0415 - slow to import
 
     try:
-        text = to_utf8(read_bytes(path, CREDENTIALS)).decode(errors="replace")
+        text = decode_text(read_bytes(path, CREDENTIALS))
+    except NotTextError as problem:
+        raise ValueError(f"Cannot read the option file {path}: {problem}") from None
     except OSError as problem:
         raise ValueError(
             f"Cannot read the option file {path} ({problem.strerror}). Name the server in the URL, "

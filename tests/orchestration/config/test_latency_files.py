@@ -106,10 +106,18 @@ def saved(tmp_path, text_lines, encoding="utf-8", line_end="\n"):
 
 @pytest.mark.parametrize("name", FILES)
 def test_every_format_gives_the_same_times_in_every_encoding(name, tmp_path):
-    for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"):
+    for encoding in ("utf-8", "utf-8-sig", "utf-16", "cp1252"):
         for line_end in ("\n", "\r\n"):
             samples = read_round_trips(saved(tmp_path, FILES[name], encoding, line_end))
             assert (samples.times_ms, samples.warnings) == (pytest.approx(TIMES), [])
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "cp1252"])
+@pytest.mark.parametrize("header", ["rtt (µs)", "µs", "durée (µs)"])
+def test_micro_sign_of_a_spreadsheet_is_not_taken_for_another_character(header, encoding, tmp_path):
+    """As cp950, which a guess among all code pages prefers, the times would be milliseconds."""
+    path = saved(tmp_path, [header, *(str(1_000 * time_ms) for time_ms in WHOLE)], encoding)
+    assert read_round_trips(path).times_ms == pytest.approx(WHOLE)
 
 
 @pytest.mark.parametrize(
@@ -118,6 +126,9 @@ def test_every_format_gives_the_same_times_in_every_encoding(name, tmp_path):
         (WINDOWS, "Packets: Sent = 12, Received = 12, Lost = 0 (0% loss),", "cp437"),
         ("Antwort von 10.0.0.2: Bytes=32 Zeit={ms}ms TTL=64", "(0% Verlust),", "cp850"),
         ("Réponse de 10.0.0.2\xa0: octets=32 temps={ms}\xa0ms TTL=64", "", "cp850"),
+        ("Réponse de 10.0.0.2\xa0: octets=32 temps={ms}\xa0ms TTL=64", "", "cp1252"),
+        ("回覆自 10.0.0.2: 位元組=32 時間={ms}毫秒 TTL=64", "", "cp950"),
+        ("10.0.0.2의 응답: 바이트=32 시간={ms}ms TTL=64", "", "cp949"),
         ("Ответ от 10.0.0.2: число байт=32 время={ms}мс TTL=64", "", "cp866"),
         ("Ответ от 10.0.0.2: число байт=32 время={ms}мс TTL=64", "", "cp1251"),
         ("来自 10.0.0.2 的回复: 字节=32 时间={ms}ms TTL=64", "", "gbk"),

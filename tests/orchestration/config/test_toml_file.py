@@ -144,8 +144,8 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
         ("[load]\nvalue_bytes = 3\n", 2, "load.value_bytes"),
         ("[cluster]\nattach = 'http://a:b'\n", 2, "cluster.attach must be the URL of a node"),
         ("load.rate = 10\nload.record_count = 0\n", 2, "load.record_count"),
-        ("load.rate = 10\nload.keys = 0\nload.users = 1\n", 2, "load.record_count"),
-        ("load.keys = 5\nload.record_count = 5\n", 2, "there is no setting load.keys"),
+        ("load.rate = 10\nload.record_count = 0\nload.users = 1\n", 2, "load.record_count"),
+        ("load.keys = 5\n", 1, "there is no setting load.keys. See docs/"),
         ("name = 'Not A Name'\n", 1, "name must consist of"),
         ('thresholds = [\n "p99 < 1s",\n "p980 < 1s",\n]\n', 4, "p980"),
         (
@@ -245,7 +245,7 @@ def test_a_file_that_is_not_there_or_no_text_is_refused(tmp_path):
     with pytest.raises(UsageError, match="Cannot read"):
         read_scenario(str(tmp_path / "nowhere.toml"))
     (tmp_path / "mine.toml").write_bytes(b"# caf\xe9")
-    with pytest.raises(UsageError, match="not UTF-8"):
+    with pytest.raises(UsageError, match="Save it as UTF-8"):
         read_scenario(str(tmp_path / "mine.toml"))
     with pytest.raises(UsageError, match="disks, sessions, wan"):
         read_scenario("no-such-name")
@@ -254,9 +254,7 @@ def test_a_file_that_is_not_there_or_no_text_is_refused(tmp_path):
 @pytest.mark.parametrize("name", shipped_scenarios())
 def test_shipped_scenario_can_be_run(name):
     """Each has a description, makes a scenario on its own cluster, and decides its thresholds."""
-    noted: dict[str, str] = {}
-    request = read_scenario(name, noted)
-    assert not noted
+    request = read_scenario(name)
     assert tomllib.loads((SHIPPED / f"{name}.toml").read_text("utf-8"))["description"]
     scenario = to_scenario(request, fresh_seed=1)
     assert scenario.name == name

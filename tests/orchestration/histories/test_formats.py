@@ -126,7 +126,7 @@ def test_whole_numbers_may_be_written_with_a_point(tmp_path):
         (line(start_ns=-1), "invalid start_ns, -1. It must be a non-negative integer"),
         (line(process=None), "invalid process, null. It must be an integer or a string"),
         (line(value=1.5), "invalid value, 1.5. It must be a string, an integer or null"),
-        (line(key="Zoé").decode().encode("latin-1"), "is not valid UTF-8. Convert the file"),
+        (line(key="Zoé").decode().encode("latin-1"), "is not valid UTF-8. Save the file"),
         (line(end_ns=None), "end_ns is required"),
         (line(end_ns=0), "end_ns is before start_ns"),
         (line(outcome="failed", value=1), "a value only if its outcome is ok"),
@@ -246,6 +246,11 @@ def test_appended_gzip_files_are_all_read(tmp_path):
     assert read_history(tmp_path / "a") == DONE * 2
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_history_may_come_from_powershell(encoding):
+    assert parse(LINES.decode().replace("\n", "\r\n").encode(encoding)).operations == DONE
+
+
 @pytest.mark.parametrize(("rest", "notes"), [(LINES, 1), (b"\n\0\0", 0)], ids=["text", "padding"])
 def test_text_after_gzip_data_is_not_skipped_silently(rest, notes, tmp_path):
     (tmp_path / "a").write_bytes(gzip.compress(LINES) + rest)
@@ -256,8 +261,12 @@ def test_text_after_gzip_data_is_not_skipped_silently(rest, notes, tmp_path):
 @pytest.mark.parametrize(
     ("data", "words"),
     [
-        (LINES.decode().encode("utf-16"), "not valid UTF-8. Convert it to UTF-8"),
-        (EDN.replace("sym", "Zoé").encode("latin-1"), "not valid UTF-8. Convert it to UTF-8"),
+        (LINES.decode().encode("utf-16-le"), "neither UTF-8 nor UTF-16 text"),
+        (
+            b'{"f": "read", "type": "ok", "value": "\xe9"}\n{"f": "read", "type": "ok"}',
+            "1 is not valid UTF-8",
+        ),
+        (EDN.replace("sym", "Zoé").encode("latin-1"), "neither UTF-8 nor UTF-16 text"),
         (b'{"ClientId": 1,\n "Input": {"Type": "txn"},\n "Call": 1}', "etcd's own tests"),
         (b"process,kind\n1,read", "begins with 'process,kind'"),
         ("\N{NO-BREAK SPACE}".encode(), "matches no supported format"),

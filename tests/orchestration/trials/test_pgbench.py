@@ -200,7 +200,7 @@ def test_rehearsal_finds_keys_that_repeat_in_each_trial(cluster, script):
         pgbench.rehearse(scenario_of(path, options="-D id=100"), cluster, SECRET)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_scripts_may_have_any_unicode_encoding(cluster, run_trial, tmp_path, encoding):
     path = tmp_path / "script.sql"
     path.write_text("SELECT 1 / ('é' = chr(233))::int;\r\n", encoding=encoding)
@@ -218,12 +218,22 @@ def test_scripts_may_have_any_unicode_encoding(cluster, run_trial, tmp_path, enc
 def test_another_encoding_is_named_unless_the_script_declares_it(cluster, tmp_path):
     path = tmp_path / "script.sql"
     path.write_text("SELECT 'é';", encoding="cp1252")
-    with pytest.raises(UsageError, match="Save it as UTF-8"):
+    with pytest.raises(UsageError, match=r'line 1: .*invalid byte sequence for encoding "UTF8"'):
         cluster.run_script(path)
     with pytest.raises(UsageError, match="Save it as UTF-8"):
         pgbench.rehearse(scenario_of(path), cluster, SECRET)
     path.write_text("SET client_encoding = WIN1252;\nSELECT 'é';", encoding="cp1252")
     cluster.run_script(path)
+
+
+def test_init_stops_at_an_error_or_at_damage_in_a_large_script(cluster, tmp_path):
+    path = tmp_path / "script.sql"
+    path.write_text("SELEC 1;\n" + "SELECT 1;\n" * 500_000)
+    with pytest.raises(UsageError, match="line 1: "):
+        cluster.run_script(path)
+    path.write_bytes(("-- a comment\n" * 10_000).encode("utf-16")[:-1])
+    with pytest.raises(UsageError, match="Save it as UTF-8"):
+        cluster.run_script(path)
 
 
 def test_init_passes_on_what_psql_says_about_an_archive(cluster, script):

@@ -48,20 +48,6 @@ class Connector:
 
     def connect(self, **session: Any) -> pymysql.Connection[Any]:
         """Log in, with further arguments of `pymysql.connect`, whose errors are raised."""
-        password = self._password
-        try:
-            return self._connect(password.encode(errors="surrogateescape"), session)
-        except pymysql.OperationalError as error:
-            if (
-                error_number(error) != _ACCESS_DENIED
-                or password.isascii()
-                or max(password) > "\xff"
-            ):
-                raise
-        # The server compares bytes, and some clients, including PyMySQL, use Latin-1.
-        return self._connect(password.encode("latin-1"), session)
-
-    def _connect(self, password: bytes, session: dict[str, Any]) -> pymysql.Connection[Any]:
         server = self.server
         is_required = self.server.mode >= TlsMode.REQUIRED
         options: dict[str, Any] = {"connect_timeout": CONNECT_TIMEOUT_S} | session
@@ -70,7 +56,7 @@ class Connector:
             port=server.port,
             unix_socket=server.socket or None,
             user=server.user,
-            password=password,
+            password=self._password.encode(errors="surrogateescape"),  # PyMySQL would use Latin-1
             ssl=self._context if is_required else None,
             ssl_disabled=not is_required,  # PREFERRED turns it on again below
             auth_plugin_map=dict.fromkeys(_CLEARTEXT_PLUGINS, self._check_cleartext),

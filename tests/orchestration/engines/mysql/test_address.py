@@ -218,6 +218,18 @@ def test_password_files_can_come_from_powershell(option_file, tmp_path, encoding
     assert password_of(spec) == password_of(spec, path) == "sécret"
 
 
+def test_password_in_another_encoding_is_refused_instead_of_altered(option_file, tmp_path):
+    spec, _ = described("mysql", url="mysql://db1")
+    (path := tmp_path / "password").touch(mode=0o600)
+    path.write_bytes("sécret".encode("cp1252"))
+    with pytest.raises(UsageError, match="Save it as UTF-8"):
+        password_of(spec, path)
+    option_file.write_bytes("[client]\npassword=sécret\n".encode("cp1252"))
+    with pytest.raises(UsageError, match="Save it as UTF-8") as refusal:
+        password_of(spec)
+    assert "cret" not in str(refusal.value)
+
+
 def test_servers_at_two_sockets_are_two_clusters():
     engine = engines_of("mysql://app@localhost")[0]
     first, again, other = (

@@ -236,10 +236,12 @@ def test_password_is_sent_as_utf8(servers, monkeypatch, password, query):
     assert ask_both(servers, servers.url(query, "accented"), "SELECT 1") == ((1,), (1,))
 
 
-def test_password_that_was_set_in_latin1_is_accepted(mariadb, monkeypatch):
+def test_password_that_was_set_in_latin1_is_accepted_once_it_is_set_again(mariadb, monkeypatch):
     (digest,), _ = ask_both(mariadb, mariadb.url(""), "SELECT PASSWORD(_latin1 x'70e4')")
     mariadb.sql(f"CREATE OR REPLACE USER legacy IDENTIFIED BY PASSWORD '{digest}'")
     monkeypatch.setenv("QUORUMETER_PASSWORD", "pä")
+    assert_refused(mariadb, mariadb.url("", "legacy"), "Access denied")
+    mariadb.sql("ALTER USER legacy IDENTIFIED BY 'pä'")
     assert ask_both(mariadb, mariadb.url("", "legacy"), "SELECT 1") == ((1,), (1,))
 
 

@@ -1,0 +1,57 @@
+"""Unicode text comes back exactly, and anything else is refused or passed on unchanged."""
+
+from itertools import batched
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from orchestration.decoding import NotTextError, as_utf8, decode_text, guess_text
+
+TEXTS = st.text(st.characters(codec="utf-8", exclude_characters="\0\ufeff"))
+SAVERS = st.sampled_from(
+    [("", "utf-8"), ("\ufeff", "utf-8"), ("\ufeff", "utf-16-le"), ("\ufeff", "utf-16-be")]
+)
+
+
+def in_chunks(data, size):
+    return [bytes(chunk) for chunk in batched(data, size, strict=False)]
+
+
+@given(TEXTS, SAVERS, st.integers(2, 9))
+@example("\N{KEY}+/v8 # coding: cp1252 é", ("\ufeff", "utf-16-le"), 2)
+@example("+/v8 # coding: cp1252 é", ("", "utf-8"), 2)
+def test_unicode_text_comes_back_exactly(text, saver, chunk_bytes):
+    mark, encoding = saver
+    data = (mark + text).encode(encoding)
+    assert decode_text(data) == text
+    assert guess_text(data, ["cp1252", "gbk"]) == text
+    assert b"".join(as_utf8(in_chunks(data, chunk_bytes))) == text.encode()
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        "sécret".encode("cp1252"),
+        "пароль".encode("cp1251"),
+        "secret".encode("utf-16-le"),
+        "secret".encode("utf-32"),
+        "secret".encode("utf-16")[:-1],
+        "secré".encode()[:-1],
+    ],
+)
+def test_other_data_is_refused_without_quoting_it(data):
+    with pytest.raises(NotTextError, match=r"^the file is neither .* Save it as UTF-8$") as refusal:
+        decode_text(data)
+    assert refusal.value.__cause__ is None
+
+
+@given(st.binary(), st.integers(2, 9))
+def test_binary_values_in_a_script_are_not_altered(value, chunk_bytes):
+    data = b"INSERT " + value
+    assert b"".join(as_utf8(in_chunks(data, chunk_bytes))) == data
+
+
+def test_damaged_utf16_is_not_passed_on():
+    with pytest.raises(NotTextError):
+        [*as_utf8(["SELECT 1".encode("utf-16") + b"\xdc\xdc"])]
