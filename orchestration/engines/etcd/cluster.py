@@ -37,6 +37,7 @@ OURS = {
         ("range_end", b"quorumeter0"),
     )
 }
+_STATUS = "/v3/maintenance/status"
 
 
 class EtcdServers(BaseCluster):
@@ -77,7 +78,7 @@ class EtcdServers(BaseCluster):
             return None
 
     def _status(self, url: str) -> dict[str, Any]:
-        return self._ask(url, "/v3/maintenance/status", {})
+        return self._ask(url, _STATUS, {})
 
     def _ask(self, url: str, path: str, document: dict[str, Any]) -> dict[str, Any]:
         self.refuse_if_frozen(url)
@@ -269,6 +270,11 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 def _advice(answer: httpx.Response) -> str:
     if answer.status_code == httpx.codes.NOT_FOUND:
         return ". If etcd has a config file, add this line to it: enable-grpc-gateway: true"
+    if answer.status_code == httpx.codes.FORBIDDEN and answer.url.path.endswith(_STATUS):
+        return (
+            ". etcd 3.4.42 to 3.4.45, 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 allow this request only "
+            "to the role root. Use the token of a user with that role, or upgrade etcd"
+        )
     if answer.status_code != httpx.codes.UNAUTHORIZED and "user name is empty" not in answer.text:
         return ""
     return (

@@ -5,6 +5,7 @@ acknowledged by a majority of the replicas, so a sweep varies their number, not 
 """
 
 import json
+import secrets
 import socket
 from base64 import b64decode, urlsafe_b64decode
 from collections.abc import Mapping, Sequence
@@ -181,16 +182,21 @@ def _ask_all(
     """The server's reply to each request; ClusterError if one is missing."""
     parts = urlsplit(url)
     replies: dict[int, bytes] = {}
+    # A late reply to an abandoned request goes to any connection that subscribes to its subject.
+    inbox = f"_INBOX.quorumeter-{secrets.token_hex(8)}".encode()
     try:
         with (
             socket.create_connection((parts.hostname, parts.port), timeout_s) as connection,
             connection.makefile("rb") as answers,
         ):
-            connection.sendall(b'CONNECT {"verbose":false,"headers":true}\r\nSUB _INBOX.q.* 1\r\n')
+            connection.sendall(
+                b'CONNECT {"verbose":false,"headers":true}\r\nSUB %b.* 1\r\n' % inbox
+            )
             for first in range(0, len(questions), ASKED_AT_ONCE):
                 batch = questions[first : first + ASKED_AT_ONCE]
                 lines = [
-                    b"PUB %b _INBOX.q.%d %d\r\n%b\r\n" % (subject.encode(), number, len(body), body)
+                    b"PUB %b %b.%d %d\r\n%b\r\n"
+                    % (subject.encode(), inbox, number, len(body), body)
                     for number, (subject, body) in enumerate(batch, first)
                 ]
                 connection.sendall(b"".join(lines))
