@@ -35,6 +35,7 @@ jobs:
       options: --user root --privileged --init
     steps:
       - run: apt-get update && apt-get install -y ca-certificates curl git procps python3
+      - run: git clone --depth 1 https://github.com/pyenv/pyenv /opt/pyenv && ln -s /opt/pyenv/bin/pyenv /usr/local/bin
       - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - run: git config --system --add safe.directory '*'

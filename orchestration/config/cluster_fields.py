@@ -22,6 +22,10 @@ from orchestration.engines.interface.spec import (
 )
 
 
+class _Levels(msgspec.Struct):
+    acks: list[str] = []
+
+
 def scenario_fields(spec: ClusterSpec) -> dict[str, Any]:
     """Return the fields of ``scenario`` that describe the cluster."""
     return {
@@ -74,7 +78,7 @@ def clusters_of(
         if is_attached
         else scenario.get("delay_model") or default_delay_model(name),
     )
-    acks = scenario.get("acks")
+    acks = msgspec.convert(scenario, _Levels).acks
     if not acks:
         acks = ack.split(" and ") if spec.place == "local" else [""]
     is_resized = name in ENGINES and ENGINES[name].axis == "size" and not is_attached

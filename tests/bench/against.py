@@ -15,8 +15,8 @@ from typing import NamedTuple
 import psutil
 from rich.table import Table
 
-from orchestration.compat.renamed import rows_path
 from orchestration.engines.kv.local import LocalKvCluster
+from orchestration.runs.folder import trials_path
 from orchestration.text import ABSENT
 from tests.bench.command import run_quorumeter
 from tests.bench.part import Bench, new_table
@@ -176,7 +176,7 @@ def _generator(bench: Bench, tree: Tree, url: str, folder: Path) -> dict[str, fl
         "duration": bench.seconds,
     }
     run = run_quorumeter("sweep", options, folder / "reports", tree.environment())
-    row = json.loads(rows_path(run).read_text(encoding="utf-8"))
+    row = json.loads(trials_path(run).read_text(encoding="utf-8"))
     metrics = {"send_delay_p99_ms": row.get("send_delay_ms", {}).get("p99")}
     if row.get("generator_cpu_share") and row.get("achieved_rate"):
         metrics["generator_us"] = row["generator_cpu_share"] / row["achieved_rate"] * US_PER_S

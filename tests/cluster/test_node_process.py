@@ -46,7 +46,7 @@ def test_taken_port_ends_the_node_with_a_sentence(optimize):
     assert done.returncode != 0
     assert port in done.stderr
     assert "PORT" in done.stderr
-    # The current tool matches the name of the errno, and released ones the words before it.
+    # The tool matches the name of the errno.
     assert f"Cannot listen on http://127.0.0.1:{port}: Address already in use" in done.stderr
     assert "EADDRINUSE)" in done.stderr
     assert "Traceback" not in done.stderr

@@ -4,6 +4,7 @@ After a release, set `COMMIT`, run ``write_baseline.py``, and empty `BREAKS`.
 """
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,14 +19,14 @@ class Break(NamedTuple):
         step: what ``docs/upgrading.md`` tells the user to do, or to use instead.
         names: the lines of ``options.txt``, ``fields.txt``, ``imports.txt`` or ``sessions.txt``
             that no longer hold.
-        fields: the names that are gone from plans and stored results.
+        fields: the duplicates that are gone from plans and results, each with the one that stays.
         commands: a pattern for the command lines whose defaults have changed.
         defaults: the name, the old value and the new value of each of those.
     """
 
     step: str
     names: tuple = ()
-    fields: tuple = ()
+    fields: Mapping = {}
     commands: str = ""
     defaults: tuple = ()
 
@@ -39,12 +40,12 @@ BREAKS = (
     Break("`--follower-failures`", names=("chaos --further",)),
     Break("`--after-ack`", names=("chaos --aimed",)),
     Break("`node restore-disk`", names=("node action mend-disk",)),
-    Break("`record_count`", fields=("keys",)),
-    Break("`request_distribution`", fields=("key_choice",)),
-    Break("`total_requests`", fields=("total_writes",)),
-    Break("`headline_ok`", fields=("writes",)),
-    Break("`cost_ms`", fields=("difference_ms",)),
-    Break("`disk_cost_ms`", fields=("over_memory_ms",)),
-    Break("`uncorrected_samples`", fields=("seen",)),
+    Break("`record_count`", fields={"keys": "record_count"}),
+    Break("`request_distribution`", fields={"key_choice": "request_distribution"}),
+    Break("`total_requests`", fields={"total_writes": "total_requests"}),
+    Break("`headline_ok`", fields={"writes": "headline_ok"}),
+    Break("`cost_ms`", fields={"difference_ms": "cost_ms"}),
+    Break("`disk_cost_ms`", fields={"over_memory_ms": "disk_cost_ms"}),
+    Break("`uncorrected_samples`", fields={"seen": "uncorrected_samples"}),
 )
-REMOVED_FIELDS = {name for each in BREAKS for name in each.fields}
+REMOVED_FIELDS = {old: new for each in BREAKS for old, new in each.fields.items()}

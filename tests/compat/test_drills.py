@@ -43,13 +43,15 @@ def reported(tmp_path, quorumeter):
     return report
 
 
-def test_estimate_keeps_its_results(reported):
-    old, new = reported("d3518381/estimate.zip")
+@pytest.mark.parametrize("version", ["d3518381", "f160bd3e"])
+def test_estimate_keeps_its_results(version, reported):
+    old, new = reported(f"{version}/estimate.zip")
     assert_contains(new, old)
 
 
-def test_rehearsal_keeps_its_results(reported):
-    old, new = reported("28a35b7f/rehearsal.zip", code=99)
+@pytest.mark.parametrize("version", ["28a35b7f", "f160bd3e"])
+def test_rehearsal_keeps_its_results(version, reported):
+    old, new = reported(f"{version}/rehearsal.zip", code=99)
     assert_contains(new, old)
 
 
@@ -63,7 +65,7 @@ def test_rehearsal_with_the_applications_writes_keeps_its_results(reported):
 
 
 @pytest.mark.usefixtures("no_charts")
-@pytest.mark.parametrize("version", ["e9b54c1c", "9aa7a834"])
+@pytest.mark.parametrize("version", ["e9b54c1c", "9aa7a834", "f160bd3e"])
 def test_drill_with_server_identities_keeps_its_results(version, reported):
     old, new = reported(f"{version}/drill.zip")
     assert_contains(new, old)

@@ -59,7 +59,7 @@ def test_every_session_of_nox_is_there(require_program):
 @pytest.mark.parametrize("change", BREAKS, ids=lambda change: change.step)
 def test_break_has_its_upgrade_step(change):
     page = (ROOT / "docs" / "upgrading.md").read_text("utf-8")
-    assert change.step in page.partition("## Check your cluster")[0]
+    assert change.step in page.split("\n## ")[1]
 
 
 def test_baseline_is_the_one_that_the_architecture_names():

@@ -45,7 +45,7 @@ RUNS = {
 }
 KEPT = {".csv", ".html", ".json", ".jsonl", ".md", ".png"}
 # No report is drawn from these.
-LEFT_OUT = {"cells.jsonl", "perf_summary.json", "index.html"}
+LEFT_OUT = {"perf_summary.json", "index.html"}
 REQUEST_LOG = "application/requests.jsonl"
 BEGIN, END = "<!-- written by nox -s example -->", "<!-- to here -->"
 

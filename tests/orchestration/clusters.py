@@ -6,6 +6,7 @@ from orchestration.analysis.links import same_links
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from orchestration.engines.lifecycle import create_cluster
+from orchestration.runs.records import Manifest
 
 _OF_CONTEXT = {field.name for field in fields(ClusterContext)}
 
@@ -23,3 +24,9 @@ def described(
 def cluster_of(engine, **options):
     """Return the cluster that `described` describes, not started yet."""
     return create_cluster(*described(engine, **options))
+
+
+def manifest_of(*, followers=5, **fields):
+    """Return the manifest of a sweep on the built-in store."""
+    spec = ClusterSpec(engine="kv", followers=followers, ack="memory")
+    return Manifest(run="writes/now", followers=followers, clusters=(spec,), **fields)

@@ -24,7 +24,7 @@ def banned_in(folder):
 @pytest.mark.parametrize("folder", ["orchestration/load", "locustfiles"])
 def test_load_side_may_import_nothing_else_of_the_orchestrator(folder):
     """Code inside Locust's process imports only orchestration.load and the text formats."""
-    names = ("load", "input_files", "json_lines", "text", "compat")
+    names = ("load", "input_files", "json_lines", "text")
     allowed = {f"orchestration.{name}" for name in names}
     assert modules_of("orchestration") - allowed <= banned_in(folder)
     assert "kv_app" in banned_in(folder)

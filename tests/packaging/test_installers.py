@@ -2,6 +2,7 @@
 
 import re
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.cluster.tool import ROOT
 from tests.orchestration.cli.installing import PROGRAM, follow_advice_of_runner, write_wheel
 from tests.packaging.user import GIT_URL, User
 
+INSTALLATION = (ROOT / "docs" / "guides" / "installation.md").read_text("utf-8")
 PYTHONS = ("3.14", "3.15")
 PLATFORMS = (
     "x86_64-pc-windows-msvc",
@@ -55,6 +57,30 @@ def test_older_python_is_refused_with_a_command_that_works(user, require_program
     assert sentence == "Quorumeter needs Python 3.14 or newer, so run this instead"
     assert not (user.folder / ".nox" / "bench").exists()
     assert "Session sweep was successful" in user.run(command)
+
+
+@pytest.mark.parametrize("installer", ["pipx run uv tool install", "pipx install"])
+def test_manual_installs_with_the_python_that_has_rocksdict(user, installer, require_program):
+    command = f"{installer} --python 3.14 ."
+    assert command in INSTALLATION
+    require_program("python3.14")
+    user.environment["UV_PYTHON"] = user.environment["PIPX_DEFAULT_PYTHON"] = "3.15"
+    user.run(f"git clone --quiet {shell.quote(ROOT)} . && {command}")
+    assert "fsync" in user.run("quorumeter sweep --ack fsync --dry-run --json")
+
+
+def test_remedy_for_pyenv_works_in_a_clone(user, require_program, tmp_path):
+    """The user's default version has pipx. This environment stands for it."""
+    pyenv, versions = Path(require_program("pyenv")), tmp_path / "pyenv" / "versions"
+    (versions / "3.14" / "bin").mkdir(parents=True)
+    (versions / "3.15").symlink_to(sys.prefix)
+    path = [versions.with_name("shims"), pyenv.parent, "/usr/bin", "/bin"]
+    user.environment = {n: v for n, v in user.environment.items() if not n.startswith("PYENV")}
+    user.environment |= {"PYENV_ROOT": str(versions.parent), "PATH": ":".join(map(str, path))}
+    user.run(f"pyenv rehash && pyenv global 3.15 && git clone --quiet {shell.quote(ROOT)} .")
+    assert "pipx: command not found" in user.run("pipx run nox -s sweep", exit_codes=(127,))
+    remedy = re.search(r"`(PYENV_VERSION=.*?)`", INSTALLATION)[1]
+    assert "Session sweep was successful" in user.run(f"{remedy} -- --dry-run")
 
 
 def test_imitated_windows_on_arm_is_refused_with_a_python_that_uv_offers(user):

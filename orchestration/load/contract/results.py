@@ -334,5 +334,6 @@ class TimelineTail:
 
 
 def _parse_row(line: str) -> TimelineRow:
+    """The stored rows of a resumed run may lack the last columns."""
     kinds: Any = (float, *[int] * 6, *[float] * 3, str, float)
-    return TimelineRow(*(kind(cell) for kind, cell in zip(kinds, line.split(","), strict=True)))
+    return TimelineRow(*(kind(cell) for kind, cell in zip(kinds, line.split(","), strict=False)))

@@ -226,30 +226,6 @@ def test_chaos_warns_that_faults_will_hit_no_write(rate, capsys, *, is_told):
     assert ("are not counted" in capsys.readouterr().err) == is_told
 
 
-def test_old_words_work_and_are_reported_once(tmp_path, capsys):
-    """Old names in options and in a scenario file are reported in one line; new ones are not."""
-    path = tmp_path / "old.toml"
-    path.write_text('[load]\nkeys = 70\nkey_choice = "hotset"\ntotal_writes = 9\n')
-    assert run(["sweep", "--dry-run", "--json", "--scenario", str(path)]) == 0
-    told = capsys.readouterr()
-    scenario = json.loads(told.out)["scenario"]
-    names = ("record_count", "request_distribution", "total_requests")
-    assert [scenario[name] for name in names] == [70, "hotspot", 9]
-    assert told.err.count("\n") == 1
-    assert all(f"is now {name}" in told.err for name in (*names, "hotspot"))
-    options = ["--keys", "50", "--key-choice=hotset", "--scenario", str(path)]
-    assert run(["sweep", "--dry-run", "--json", *options]) == 0
-    told = capsys.readouterr()
-    scenario = json.loads(told.out)["scenario"]
-    assert [scenario[name] for name in names] == [50, "hotspot", 9]
-    assert told.err.count("\n") == 1
-    assert "--keys is now --record-count" in told.err
-    assert run(["sweep", "--dry-run", "--json", "--record-count", "50"]) == 0
-    assert not capsys.readouterr().err
-    assert run(["saturate", "--dry-run", "--keys", "50"]) == 64
-    assert "--keys" in capsys.readouterr().err
-
-
 def test_records_that_no_memory_here_holds_are_refused(tmp_path, capsys):
     """Before anything starts: the machine would swap, or kill what it can."""
     options = ["--workload", "ycsb-c", "--record-count", "1000000", "--value-bytes", "1048576"]

@@ -1,4 +1,4 @@
-"""Obvious spellings and old names are accepted, and likely mistakes get a hint."""
+"""Obvious spellings are accepted, and likely mistakes get a hint."""
 
 import json
 import re
@@ -65,8 +65,6 @@ def parse(line):
         ("sweep -t30s", "sweep --duration 30"),
         ("saturate --run-time 1m30s", "saturate --duration 90"),
         ("drill --run-time=1h", "drill --duration 3600"),
-        ("chaos --further 1 --aimed", "chaos --follower-failures 1 --after-ack"),
-        ("node mend-disk leader", "node restore-disk leader"),
     ],
 )
 def test_spelling_means_the_same_without_a_warning(typed, standard, capsys):
@@ -88,13 +86,6 @@ def test_scenario_file_accepts_the_same_spellings(tmp_path, result):
     standard = result("sweep --dry-run --json --seed 1 --scenario a.toml")
     assert standard[0] == 0
     assert result("sweep --dry-run --json --seed 1 --scenario typed/a.toml") == standard
-
-
-@pytest.mark.parametrize("line", ["chaos --help", "node --help", "node", "node melt leader"])
-def test_old_names_are_not_offered(line, result):
-    _, out, err = result(line)
-    assert "restore-disk" in out + err or "--after-ack" in out
-    assert not [name for name in ("--further", "--aimed", "mend-disk") if name in out + err]
 
 
 @pytest.mark.parametrize(

@@ -20,11 +20,11 @@ from orchestration.commands.compare import results as sweeps
 from orchestration.commands.conditions import RunConditions, of_calibration, of_sweep
 from orchestration.commands.drill.records import DrillPlan
 from orchestration.commands.rehearsal.records import RehearsalPlan
+from orchestration.config.cluster_fields import manifest_fields, scenario_fields
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import Scenario
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
-from orchestration.engines.released.manifests import cluster_fields, scenario_fields
 from orchestration.errors import UsageError
 from orchestration.report.settings import label_of
 from orchestration.runner.benchmark import resolve
@@ -161,7 +161,7 @@ def write_sweep(folder, scenario, spec, header):
         for row in simulated.sweep(scenario["quorums"], trials=2, n=2)
     ]
     clusters = msgspec.to_builtins([replace(spec, ack=ack) for ack in scenario["acks"]])
-    manifest = header | cluster_fields(spec) | {"scenario": scenario, "clusters": clusters}
+    manifest = header | manifest_fields(spec) | {"scenario": scenario, "clusters": clusters}
     return read_run(simulated.write_run(folder, rows, run=folder.name, **manifest))
 
 

@@ -8,11 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
+from orchestration.config import cluster_fields
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.engines.released import manifests
 from orchestration.errors import UsageError
 
 URL = "postgresql://app@127.0.0.1/shop"
@@ -128,9 +128,9 @@ def test_spec_comes_back_from_json(spec):
 
 
 @given(specs())
-def test_released_fields_describe_the_same_cluster(spec):
-    fields = msgspec.json.decode(msgspec.json.encode(manifests.scenario_fields(spec)))
-    (derived,) = manifests.clusters_of_sweep(
+def test_separate_fields_describe_the_same_cluster(spec):
+    fields = msgspec.json.decode(msgspec.json.encode(cluster_fields.scenario_fields(spec)))
+    (derived,) = cluster_fields.clusters_of(
         fields, {}, engine=fields["engine"], followers=spec.followers, ack=spec.ack
     )
     assert derived.link_per_follower == spec.link_per_follower

@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
-from orchestration.compat import renamed
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import (
     QUORUM_COMMAND_S,
@@ -201,11 +200,11 @@ def test_written_bytes_hold_all_values_of_all_trials():
 
 
 def test_settings_as_json_hold_every_field():
-    """The manifest has the whole scenario, with renamed settings under their old names too."""
+    """The manifest has the whole scenario."""
     assert SCENARIO.as_dict()["quorums"] == [0, 1, 2, 3, 4, 5]
     of_cluster = {"engine", "place", "followers", "delay_ms", "links", "delay_model", "settings"}
     own = Scenario.__dataclass_fields__.keys() - {"cluster"}
-    assert SCENARIO.as_dict().keys() - renamed.SETTINGS.keys() == own | of_cluster
+    assert SCENARIO.as_dict().keys() == own | of_cluster
 
 
 def test_a_scenario_comes_back_from_its_json():

@@ -12,7 +12,8 @@ from orchestration.commands.compare.command import exit_code
 from orchestration.commands.compare.results import compare
 from orchestration.findings.latencies import added_figure, latency_figure
 from orchestration.load.contract.histogram import SIGNIFICANT_BITS, LatencyCounts
-from orchestration.runs.records import Manifest, OperationRow, Run, TrialLatency
+from orchestration.runs.records import OperationRow, Run, TrialLatency
+from tests.orchestration.clusters import manifest_of
 from tests.orchestration.findings.trial_rows import row
 
 RATE, REQUESTS = 260, 1_040  # a default trial of 4 s
@@ -92,7 +93,7 @@ def coverage_of_added(trials, sweeps):
 def run_of(draw, rng, *, trials, quorums, factor=1.0):
     restart = rng.lognormal(0, 0.02)
     rows = [row for k in quorums for row in rows_of(factor * restart * draw(rng, trials), k)]
-    return Run(Manifest(run="writes/now", followers=5), rows)
+    return Run(manifest_of(), rows)
 
 
 def passing(base_draw, new_draw, comparisons, *, factor=1.0, trials=5, quorums=(0, 1)):

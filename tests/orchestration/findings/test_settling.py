@@ -14,7 +14,8 @@ from orchestration.load.contract.behavior import (
     merged_runs,
 )
 from orchestration.report.incidents import application_warnings
-from orchestration.runs.records import Manifest, Run, TrialRow
+from orchestration.runs.records import Run, TrialRow
+from tests.orchestration.clusters import manifest_of
 
 
 def editor(creates, otherwise=None):
@@ -69,7 +70,7 @@ def trials(user, chance, head_start):
 
 def warning(stages, mix):
     row = TrialRow(scenario="", k=0, block=0, followers=1, behavior=Behavior(mix=mix))
-    run = Run(Manifest(run="", followers=1, survey=stages), [row])
+    run = Run(manifest_of(followers=1, survey=stages), [row])
     return " ".join(each.cause for each in application_warnings(run))
 
 

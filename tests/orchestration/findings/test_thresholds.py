@@ -14,17 +14,17 @@ from orchestration.errors import UsageError
 from orchestration.findings import threshold_results
 from orchestration.findings.slo import check_slo
 from orchestration.runs.records import (
-    Manifest,
     Run,
     TrialLatency,
 )
+from tests.orchestration.clusters import manifest_of
 from tests.orchestration.findings.trial_rows import operation, row
 
 NAME = "--threshold"
 
 
 def cells(*rows):
-    return summarise(Run(Manifest(run="writes/now", followers=5), list(rows))).configurations
+    return summarise(Run(manifest_of(), list(rows))).configurations
 
 
 def outcome(text, *rows):

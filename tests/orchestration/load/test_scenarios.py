@@ -135,21 +135,6 @@ def test_seed_workload_refuses_a_bad_number_in_the_environment(tmp_path):
     assert "Traceback" not in done.stderr
 
 
-def test_old_options_work_and_warn_once(leader_url, tmp_path):
-    """One line on stderr names the new words of all of them."""
-    done = locust(
-        *("-f", str(LOCUSTFILES / "writes.py"), "--headless", "--host", leader_url),
-        *("--total-writes", "20", "--keys", "5", "--key-choice", "hotset", "--warmup", "0"),
-        *("--results-dir", "out"),
-        folder=tmp_path,
-    )
-    assert done.returncode == 0, done.stderr
-    (line,) = (line for line in done.stderr.splitlines() if "is now" in line)
-    for new in ("--total-requests", "--record-count", "--request-distribution", "hotspot"):
-        assert f"is now {new}" in line
-    assert read_trial(tmp_path / "out", 1).offered == 20
-
-
 @pytest.mark.parametrize("processes", [[], ["--processes", "2"]], ids=["local", "workers"])
 def test_users_without_a_rate_form_a_closed_loop(processes, leader_url, tmp_path):
     if processes:

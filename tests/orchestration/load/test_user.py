@@ -62,11 +62,6 @@ def test_an_exception_in_a_scenario_stops_the_load(cases):
     assert [error.partition("(")[0] for error in cases["mistakes"]] == ["ZeroDivisionError"] * 2
 
 
-def test_a_function_may_wait_for_each_answer(cases):
-    """This is the behavior of version 0.1."""
-    assert cases["copied_by_calls"] == ["ok", "ok", "value"]
-
-
 def test_keys_that_a_load_has_written_are_not_taken_for_all_records(cases):
     """Random writes can hit the first and the last key, and miss others."""
     assert cases["loads_after_a_load"] == [True, False]

@@ -15,7 +15,8 @@ from orchestration.commands.sweep.files import suite as suite_of
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import to_scenario, with_environment
 from orchestration.report import junit
-from orchestration.runs.records import Manifest, Run
+from orchestration.runs.records import Run
+from tests.orchestration.clusters import manifest_of
 from tests.orchestration.commands.advise.local_runs import run_with_losses
 from tests.orchestration.report import approval, simulated
 from tests.orchestration.report.junit_files import (
@@ -177,7 +178,7 @@ def test_ack_that_was_never_measured_does_not_pass(render):
 @given(st.text())
 def test_any_text_becomes_a_document_that_parses(text):
     """Control characters of a log, markup and surrogates are harmless."""
-    manifest = Manifest(run="writes/now", ack=text, scenario={"quorums": []}, status="failed")
+    manifest = manifest_of(ack=text, scenario={"quorums": []}, status="failed")
     run = Run(manifest, [])
     assert parse(junit.render(suite_of(run, summarise(run)))).attrib["errors"] == "1"
 

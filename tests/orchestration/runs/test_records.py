@@ -142,6 +142,7 @@ def test_what_a_file_does_not_say_is_read_as_nothing(tmp_path):
     assert [unsaid.pop(name) for name in words] == ["write", "local", "constant", "independent"]
     assert unsaid.pop("parity").status == "error", "nobody compared the replicas"
     assert unsaid.pop("status") == "ok"
+    assert (unsaid.pop("workload"), unsaid.pop("samples_beyond")) == ("writes", 10)
     assert unsaid.pop("processes") == unsaid.pop("attempt") == 1
     assert not any(asdict(unsaid.pop("machine")).values())
     assert {name for name, value in unsaid.items() if value and value != TrialLatency()} == set()

@@ -31,6 +31,7 @@ def lost_leader(number=0, **changes):
         "in_flight": 3,
         "recent": 200,
         "outage_ms": 70.0,
+        "is_blocked": False,
     }
     return Round(**defaults | changes)
 

@@ -510,7 +510,7 @@ def test_plan_of_a_run_survives_its_manifest(tmp_path, is_released):
     ):
         run = create_run(tmp_path, plan)
         if is_released:
-            del run.manifest["clusters"]
+            del run.manifest["clusters"], run.manifest["format"]
         run.record()
         assert chaos_results.read(run.folder.path).manifest.plan == plan
 

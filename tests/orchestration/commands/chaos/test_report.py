@@ -17,7 +17,7 @@ from orchestration.commands.chaos.campaign import ClusterRun, FinalState
 from orchestration.commands.chaos.checking import judge_part
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.report import document
-from orchestration.commands.chaos.results import _completed, summarise
+from orchestration.commands.chaos.results import summarise
 from orchestration.config.links import parse_links
 from orchestration.engines.base.faults import FAULTS
 from orchestration.engines.interface.registry import DEFAULT_ENGINE, ENGINES, find
@@ -350,13 +350,6 @@ def test_resume_refuses_another_machine_or_other_versions(stored, part, changes,
     (stored / "manifest.json").write_text(json.dumps(manifest))
     assert run_command(["chaos", "--resume", str(stored)]) == code
     assert bool(started) == (code == 0)
-
-
-@pytest.mark.parametrize(("engine", "is_blocked"), [("kv", False), ("postgres", True)])
-def test_old_run_with_too_few_followers_is_blocked_unless_k_was_lowered(engine, is_blocked):
-    """Version 0.2.0 did not record it. The built-in store lowers k in a promotion."""
-    plan = make_plan(chaos_request(engine=engine, followers=2, quorums="2"), fresh_seed=1)
-    assert _completed(lost_leader(k=2, is_blocked=None), plan).is_blocked is is_blocked
 
 
 def test_violation_that_only_a_final_read_shows_can_be_read_back(stored):

@@ -4,7 +4,6 @@ import msgspec
 import pytest
 
 from orchestration.commands.chaos.results import (
-    _completed,
     _reworded,
     failovers_with_loss,
     summarise,
@@ -30,12 +29,6 @@ def test_headline_names_every_quorum_with_the_same_finding():
 def test_loss_in_every_failover_is_not_a_lower_bound():
     run = run_of([lost_leader(lost=["once-a"])], cluster(lost_unseen=["once-b"]))
     assert failovers_with_loss(summarise(run).outcomes[0]) == "1 of 1"
-
-
-@pytest.mark.parametrize(("k", "is_forced"), [(0, True), (1, False)])
-def test_promotions_of_an_old_run_count_as_forced_at_k_0(k, is_forced):
-    plan = run_of([]).manifest.plan
-    assert _completed(lost_leader(k=k, is_blocked=None), plan).is_refused is is_forced
 
 
 def test_stored_violation_of_a_session_names_the_stale_read():

@@ -20,6 +20,7 @@ from orchestration.commands.engines import (
 from orchestration.config.request import SweepRequest
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.interface import registry
+from orchestration.engines.interface.engine import Program
 from orchestration.errors import UsageError
 from orchestration.runs.records import TrialRow
 from tests.orchestration.commands.compare.answers import assert_short
@@ -297,7 +298,7 @@ def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
 
 def test_engine_that_cannot_start_here_is_refused_if_it_was_named(tmp_path, monkeypatch):
     """With the way to get it; without a name it is left out."""
-    nowhere = registry.Program("no-such-server", package="its-package")
+    nowhere = Program("no-such-server", package="its-package")
     missing = replace(ETCD, program=nowhere)
     monkeypatch.setitem(registry.ENGINES, "etcd", missing)
     named = EnginesOptions(request=SweepRequest(), engines=("etcd",), seed=1, out=tmp_path)

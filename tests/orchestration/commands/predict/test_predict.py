@@ -184,19 +184,19 @@ def test_defaults_and_options_without_effect_are_reported(capsys, options, note)
     assert note in notes if note else not notes
 
 
-@pytest.mark.parametrize(
-    ("setting", "options"),
-    [
-        ('engine = "etcd"', "--k 2"),
-        ('engine = "mariadb"', "--k 2"),
-        ('engine = "postgres"', "--k 2 --delay-model independent"),
-        ('attach = "http://127.0.0.1:1"', "--k 2 --followers 3 --delay-model fifo"),
-    ],
-)
-def test_options_that_the_scenarios_cluster_cannot_have_still_work(tmp_path, setting, options):
+def test_options_replace_the_scenarios_existing_cluster(tmp_path):
     path = tmp_path / "scenario.toml"
-    path.write_text(f"[cluster]\n{setting}\n")
-    assert [row["k"] for row in predicted("--scenario", str(path), *options.split())] == [2]
+    path.write_text('[cluster]\nattach = "http://127.0.0.1:1"\n')
+    options = ("--k", "2", "--followers", "3", "--delay-model", "fifo")
+    assert [row["k"] for row in predicted("--scenario", str(path), *options)] == [2]
+
+
+def test_quorum_that_the_scenarios_engine_cannot_have_needs_another_engine(tmp_path):
+    path = tmp_path / "scenario.toml"
+    path.write_text('[cluster]\nengine = "mariadb"\n')
+    options = ("--scenario", str(path), "--k", "2")
+    assert run(["predict", *options]) == 64
+    assert [row["k"] for row in predicted(*options, "--engine", "kv")] == [2]
 
 
 def test_a_quorum_that_the_named_engine_cannot_have_is_refused(capsys):

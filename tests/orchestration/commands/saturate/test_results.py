@@ -60,14 +60,14 @@ def test_generators_limit_is_a_lower_bound_and_not_the_stores_fault(folder):
     alone = summary_of(folder, {0: queue(1_000), 3: limited(9_000, 500)})
     assert alone.results[1].share_is == "at-least"
     assert re.search(r"at least 4\d\d writes/s", alone.headline)
-    assert alone.sentence.endswith("; the load generator could offer no more.")
+    assert alone.results[1].ended_by == "the load generator"
 
 
 def test_highest_rate_of_all_is_a_lower_bound(folder):
     """Beyond it nothing was tried."""
     summary = summary_of(folder, {0: queue(10**9)}, goal([0]))
     assert (summary.results[0].found, summary.results[0].next_rate) == ("at-least", None)
-    assert summary.sentence.endswith("; no more was tried.")
+    assert summary.results[0].ended_by == ""
     assert "at least" in summary.headline
 
 
@@ -265,28 +265,16 @@ def test_confirming_trial_without_a_result_is_not_in_the_latencies(folder):
 @pytest.mark.parametrize(
     ("machine", "manifest", "words"),
     [
-        (
-            {"store_cpu_us": 205.4, "busy": 0.97},
-            {},
-            "the store on this machine (205 CPU-µs a write, both cores busy)",
-        ),
-        (
-            {"store_cpu_us": 205.4, "busy": 0.31},
-            {"machine": {"cores": 8}, "scenario": {"workload": "mixed"}},
-            "the store on this machine (205 CPU-µs a request, 31% of 8 cores busy)",
-        ),
-        ({"busy": 0.95}, {"machine": {"cores": 8}}, "the store on this machine (all 8 cores busy)"),
+        ({"busy": 0.97}, {}, "the store on this machine"),
         ({}, {}, "the store on this machine"),
         ({}, {"engine": "attached"}, "the store"),
     ],
 )
-def test_sentence_says_what_missed_the_next_rate(folder, machine, manifest, words):
-    """With what it used there of the machine, as far as that is known."""
+def test_result_says_what_missed_the_next_rate(folder, machine, manifest, words):
     written = [row | {"machine": machine} for row in rows(goal([3]), STORES)]
     write_run(folder, goal([3]), written, **manifest)
     summary = summarise(SearchRun(read_run(folder), goal([3])))
     assert summary.results[0].ended_by == words
-    assert summary.sentence.endswith(f"/s was missed by {words}.")
     assert bool(summary.results[0].limited_by) == (machine.get("busy", 0) > 0.9)
 
 

@@ -14,10 +14,10 @@ from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import (
     MachineUse,
-    Manifest,
     Run,
     TrialLatency,
 )
+from tests.orchestration.clusters import manifest_of
 from tests.orchestration.findings import trial_rows
 from tests.orchestration.report import simulated
 
@@ -40,7 +40,7 @@ def row(k, block, value, **changes):
 
 
 def summary_of(*rows, **manifest):
-    return summarise(Run(Manifest(run="writes/now", followers=5, **manifest), list(rows)))
+    return summarise(Run(manifest_of(**manifest), list(rows)))
 
 
 def test_simulated_sweep_finds_the_predicted_and_the_added_latency(make_run):

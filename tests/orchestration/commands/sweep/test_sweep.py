@@ -411,7 +411,7 @@ def stored_run(tmp_path, scenario, *, is_released):
     """The folder of a sweep without trials; released versions did not store ``clusters``."""
     run = new_run(tmp_path, scenario)
     if is_released:
-        del run.manifest["clusters"], run.manifest["kind"]
+        del run.manifest["clusters"], run.manifest["kind"], run.manifest["format"]
     run.record(status="interrupted", from_a_newer_version=[1])
     return run.folder
 

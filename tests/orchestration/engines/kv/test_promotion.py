@@ -30,9 +30,7 @@ def test_counts_are_those_of_the_node_and_members_have_their_names():
 
 
 def test_node_that_knows_no_dry_run_is_asked_once():
-    """A second request without that field would promote the node, so the preview is derived
-    instead.
-    """
+    """A second request without that field would promote the node."""
     asked: list[dict[str, object]] = []
 
     def refuse(request):
@@ -40,8 +38,8 @@ def test_node_that_knows_no_dry_run_is_asked_once():
         message = "body.dry_run: Extra inputs are not permitted."
         return httpx.Response(400, json={"error": {"message": message, "definite": True}})
 
-    preview = ask(refuse)
-    assert (preview.followers, preview.electors, preview.majority) == (5, 5, 3)
+    with pytest.raises(RefusedError, match="dry_run"):
+        ask(refuse)
     assert [body["dry_run"] for body in asked] == [True]
 
 

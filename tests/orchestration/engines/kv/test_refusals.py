@@ -33,16 +33,3 @@ def test_reason_decides_whatever_the_message_says():
 )
 def test_other_refusals_are_not_taken_for_unsafe_promotions(error):
     assert risk_of(message="use force", **error) is None
-
-
-@pytest.mark.parametrize(
-    ("cause", "risk"),
-    [
-        ("2 of 3 electors have to answer, 1 do", Risk.NO_MAJORITY),
-        ("with a write quorum of 0 only the leader itself surely holds", Risk.ONLY_ON_LEADER),
-        ("a write may be on only 1 of 3 followers", Risk.TOO_FEW_FOLLOWERS),
-        ("no node that answers holds the cluster's data", None),
-    ],
-)
-def test_released_nodes_are_understood_by_their_message(cause, risk):
-    assert risk_of(message=f"{cause}. Bring back n0, or use force if they are gone.") is risk

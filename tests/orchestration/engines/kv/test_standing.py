@@ -31,6 +31,7 @@ FOLLOWERS_STATUS: dict[str, object] = {
     "epoch": 1, "base_epoch": 1, "base_leader": "leader", "founders": {}, "leader_url": LEADER,
     "is_led": False, "is_open": False, "contiguous": 4, "max_seq": 5, "holes": 1,
     "write_quorum": 1, "floor": 1, "wanted": 1, "config_epoch": 0, "config_seq": 0,
+    "isolated": False,
     "members": [{"node_id": "leader", "url": LEADER}, {"node_id": "f1", "url": "http://known"}],
 }  # fmt: skip
 SLEEP = [sys.executable, "-c", "import time; print(flush=True); time.sleep(60)"]

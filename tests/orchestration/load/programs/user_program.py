@@ -148,16 +148,6 @@ def asked_for_followers() -> list[str]:
     return store.asked
 
 
-def copied_by_calls() -> list[str]:
-    """What a function of version 0.1 comes to, whose calls wait for their answers."""
-    store = FakeStore(key_1="value")
-    user = user_of(Plain, store, LoadPlan())
-    leader = user._run.leader
-    request = Request("copy", lambda: leader.write("copy", leader.read("key-1")))
-    # Functions of today still work beside it.
-    return [outcome(user, request), outcome(user, user.read_modify_write()), store.values["copy"]]
-
-
 def told_of_a_mistake(*, closed: bool) -> str:
     """What a run tells when its scenario raises an exception."""
     reported: AsyncResult = AsyncResult()
@@ -241,7 +231,6 @@ def main() -> None:
         "offered_after_a_new_rate": offered_after(lambda run: run.change_rate(200), five),
         "offered_with_a_closed_user": offered_after(join_in_closed_loop, five),
         "wait_after_a_failover": wait_after_a_failover(),
-        "copied_by_calls": copied_by_calls(),
     }
     json.dump(outcomes, sys.stdout)
 
