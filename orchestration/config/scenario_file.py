@@ -364,7 +364,7 @@ def _by_key(values: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
 def _suggest_setting(key: str) -> str:
     """A hint about an unknown setting: the right table, or a similar name."""
     name = key.lower().replace("-", "_").rpartition(".")[2]
-    names = {candidate.rpartition(".")[2]: candidate for candidate in reversed(KEYS)}
+    names = {candidate.rpartition(".")[2]: candidate for candidate in reversed([*KEYS])}
     # Without the table, which would make any two of its settings similar.
     similar = difflib.get_close_matches(name, names, 1)
     if not similar:
