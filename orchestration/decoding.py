@@ -1,16 +1,21 @@
 """Turns users' files into text.
 
-Windows editors add a byte order mark, and PowerShell writes UTF-16. So a file is UTF-16 if it
-begins with that encoding's mark, and otherwise UTF-8. Only `guess_text` considers other encodings.
+Windows editors add a byte order mark, and PowerShell writes UTF-16. So a file has the encoding of
+its mark, and is otherwise UTF-8. Nothing is guessed: a few characters cannot tell code pages apart,
+and a wrong guess would turn "µs" into another unit, or alter a password.
+
+The functions differ only in what becomes of a byte that is invalid in that encoding.
 """
 
 import codecs
-import math
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
-from typing import Final
+from collections.abc import Iterable, Iterator
+from typing import Final, cast
 
-_MARK_BYTES: Final = len(codecs.BOM_UTF16)
+import webencodings
+
+# UTF-32, and UTF-16 without a mark, can be decoded, but have zeros among their first characters.
+_FIRST_CHARACTERS: Final = 4
+_AS_WESTERN: Final = "quorumeter-cp1252"
 
 
 class NotTextError(ValueError):
@@ -20,51 +25,45 @@ class NotTextError(ValueError):
         super().__init__("the file is neither UTF-8 nor UTF-16 text. Save it as UTF-8")
 
 
-def _encoding_of(sample: bytes, code_pages: Sequence[str] = ()) -> str:
-    from charset_normalizer import from_bytes  # noqa: PLC0415 - too slow for --help
-
-    # Without a threshold, the matches are all candidates that can decode the sample, best first.
-    matches = from_bytes(
-        sample,
-        cp_isolation=["utf_8", "utf_16", *code_pages],
-        threshold=math.inf,
-        preemptive_behaviour=False,  # which would obey a word such as "charset" in the text
-    )
-    names = [match.encoding for match in matches]
-    return names[0] if names and "utf_8" not in names else "utf-8-sig"
+def decode(chunks: Iterable[bytes], errors: str = "strict") -> Iterator[str]:
+    """Yield the text of a file of any size, or raise `NotTextError`."""
+    start = ""
+    try:
+        texts, _ = webencodings.iter_decode(chunks, "utf-8", errors)
+        for text in texts:
+            start += text[: _FIRST_CHARACTERS - len(start)]
+            if "\0" in start:
+                raise NotTextError
+            yield text
+    except UnicodeDecodeError:
+        raise NotTextError from None
 
 
 def decode_text(data: bytes) -> str:
-    """Return exactly the text of a file, or raise `NotTextError`."""
-    try:
-        text = data.decode(_encoding_of(data[:_MARK_BYTES]))
-    except UnicodeDecodeError:
-        raise NotTextError from None
-    if "\0" in text:  # valid in UTF-8, but no editor writes it
-        raise NotTextError
-    return text
+    """Return exactly the text of a file."""
+    return "".join(decode([data]))
 
 
-def guess_text(data: bytes, code_pages: Sequence[str]) -> str:
-    """Return the likely text of a file whose numbers matter, and whose words may be garbled."""
-    return data.decode(_encoding_of(data, code_pages), errors="replace")
+def decode_log(data: bytes) -> str:
+    """Return a file whose numbers matter. Invalid bytes are read as Windows-1252."""
+    return "".join(decode([data], _AS_WESTERN))
 
 
 def as_utf8(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield a file of any size as UTF-8 without a byte order mark.
+    """Yield a file as UTF-8 without a mark. Invalid bytes stay, for the reader to accept or refuse.
 
-    Bytes that are invalid in UTF-8 stay as they are, for the reader to accept or refuse. A SQL
-    script can declare its encoding or have binary values, and a history can end inside a character.
-
-    Raises:
-        NotTextError: The file begins as UTF-16, but is damaged.
+    A SQL script can declare its encoding or have binary values, and a history can end inside a
+    character.
     """
-    rest = iter(chunks)
-    first = next(rest, b"")
-    encoding = _encoding_of(first[:_MARK_BYTES])
-    errors = "strict" if encoding == "utf_16" else "surrogateescape"
-    try:
-        for text in codecs.iterdecode(chain([first], rest), encoding, errors):
-            yield text.encode(errors="surrogateescape")
-    except UnicodeDecodeError:
-        raise NotTextError from None
+    for text in decode(chunks, "surrogateescape"):
+        yield text.encode(errors="surrogateescape")
+
+
+def _as_western(error: UnicodeError) -> tuple[str, int]:
+    invalid = cast("UnicodeDecodeError", error)
+    # In the code pages of a console, FF is the no-break space that French puts before a unit.
+    data = invalid.object[invalid.start : invalid.end].replace(b"\xff", b" ")
+    return data.decode("cp1252", errors="replace"), invalid.end
+
+
+codecs.register_error(_AS_WESTERN, _as_western)

@@ -95,11 +95,18 @@ class Script(NamedTuple):
         return not Path(self.source).is_absolute()
 
     def prepare_option(self, copy: Path) -> str:
-        source = self.source if self.is_built_in else copy
-        if not self.is_built_in:  # pgbench accepts neither UTF-16 nor a byte order mark
-            copy.write_bytes(_read_script(Path(self.source)).encode())
+        source = self.source if self.is_built_in else _as_utf8_file(Path(self.source), copy)
         # The weight is always added, or pgbench would take an @ in the path for its beginning.
         return f"--{'builtin' if self.is_built_in else 'file'}={source}@{self.weight}"
+
+
+def _as_utf8_file(script: Path, copy: Path) -> Path:
+    """Return the script, or a copy if it has a byte order mark, which pgbench does not accept."""
+    data = _read_script(script).encode()
+    if data == script.read_bytes():
+        return script  # so that pgbench's log names it
+    copy.write_bytes(data)
+    return copy
 
 
 def _read_script(path: Path) -> str:

@@ -5,12 +5,26 @@ from collections.abc import Sequence
 from typing import Final
 
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
+from orchestration.decoding import decode_log
 from orchestration.text import count, exact
 
 _NUMBER: Final = r"\d+(?:[.,]\d+)?"
-# Windows in Spanish cuts "tiempo<1ms" off after the m. French puts a no-break space before
-# "ms", which is another character if the code page was guessed wrong.
-_UNIT: Final = r"(?:[^\0-~]?ms|мс|毫秒|ミリ秒|m\b)"
+# Where ping does not write "ms", with the code pages in which cmd.exe saves its output. The longer
+# forms are those of a summary, in which the unit's last byte and the next ones look like UTF-8.
+_LOCAL_UNITS: Final = {
+    "мс": ("cp866", "cp1251"),
+    "мсек": ("cp866",),
+    "毫秒": ("gbk", "cp950"),
+    "毫秒\N{FULLWIDTH COMMA}": ("gbk",),
+    "ミリ秒": ("cp932",),
+}
+_LOCAL_UNIT: Final = "|".join(
+    re.escape(decode_log(unit.encode(encoding)))
+    for unit, code_pages in _LOCAL_UNITS.items()
+    for encoding in ("utf-8", *code_pages)
+)
+# Windows in Spanish cuts "tiempo<1ms" off after the m.
+_UNIT: Final = rf"(?:ms|{_LOCAL_UNIT}|m\b)"
 # "time=0.31 ms", "Zeit=2ms", "temps=1,2 ms", "time<1ms".
 _PING_TIME: Final = re.compile(rf"([=<])\s*({_NUMBER})\s*{_UNIT}", re.IGNORECASE)
 # From fping -c, as in "db2 : [0], 64 bytes, 2.04 ms (2.04 avg, 0% loss)"

@@ -8,7 +8,7 @@ from orchestration.config import limits
 from orchestration.config.latency_files.ping import read_ping_output
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
 from orchestration.config.latency_files.table import FORMATS, read_table
-from orchestration.decoding import guess_text
+from orchestration.decoding import NotTextError, decode_log
 from orchestration.errors import UsageError
 from orchestration.input_files import ROUND_TRIPS, read_bytes, why_unreadable
 from orchestration.text import count, fixed, latency_decimals, ms, series
@@ -17,10 +17,6 @@ from orchestration.text import count, fixed, latency_decimals, ms, series
 LEAST_ROUND_TRIPS: Final = 10
 # Below this median, whole milliseconds are off by more than 10%.
 _COARSE_BELOW_MS: Final = 5
-# On Windows, ping writes in the console's code page, and spreadsheets in that of the system. A few
-# characters cannot tell code pages apart, and the µ in a header must not be missed.
-_OF_PING: Final = ("cp850", "cp1252", "cp866", "cp1251", "gbk", "cp950", "cp932")
-_OF_TABLES: Final = ("cp1252",)
 _FINER: Final = (
     "Measure with psping or with ping on Linux, or pass the lowest and highest round-trip time in "
     "ms, such as 0.2:1."
@@ -34,12 +30,13 @@ def read_round_trips(path: Path) -> Samples:
         UsageError: The file cannot be read, is ambiguous, or has too few or too coarse times.
     """
     try:
-        data = read_bytes(path, ROUND_TRIPS)
+        lines = decode_log(read_bytes(path, ROUND_TRIPS)).splitlines()
+    except NotTextError as problem:
+        raise UsageError(f"Cannot read {path}: {problem}.") from problem
     except OSError as problem:
         raise UsageError(why_unreadable(path, problem)) from problem
     try:
-        samples = read_ping_output(guess_text(data, _OF_PING).splitlines())
-        return _checked(samples or read_table(guess_text(data, _OF_TABLES).splitlines()))
+        return _checked(read_ping_output(lines) or read_table(lines))
     except UnreadableError as problem:
         raise UsageError(f"{path} {problem}") from None
 

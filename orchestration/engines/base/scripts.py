@@ -3,11 +3,12 @@
 import re
 import subprocess
 import tempfile
+from collections import deque
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, cast
 
-from orchestration.decoding import NotTextError, as_utf8
+from orchestration.decoding import NotTextError, as_utf8, decode
 from orchestration.errors import ClusterError, UsageError
 from orchestration.input_files import INIT_SCRIPT, read_chunks
 from orchestration.system.processes import TAIL_LINES
@@ -46,10 +47,20 @@ def run_client(
         file = script.parent / (error.groupdict().get("file") or script.name)
         raise UsageError(
             f"--init failed at {file}, line {error['line']}: {error['message'].strip()}"
+            + _encoding_advice(script)
         )
     # psql explains on stdout that it cannot read an archive of pg_dump.
     last_lines = "\n".join((stderr or stdout).strip().splitlines()[-TAIL_LINES:])
     raise ClusterError(f"{program.name} could not run {script}:\n{last_lines}")
+
+
+def _encoding_advice(script: Path) -> str:
+    """The server's error does not always say that the encoding is its cause."""
+    try:
+        deque(decode(read_chunks(script, INIT_SCRIPT)), maxlen=0)
+    except NotTextError as problem:
+        return f"\nThe cause may be that {problem}."
+    return ""
 
 
 def _run(

@@ -1,7 +1,7 @@
 """Migrates ``manifest.json``."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -14,6 +14,12 @@ _RENAMED_SETTINGS: Final = {
     "keys": "record_count",
     "key_choice": "request_distribution",
     "total_writes": "total_requests",
+}
+_RENAMED_OPTIONS: Final = {
+    "--keys": "--record-count",
+    "--key-choice": "--request-distribution",
+    "--further": "--follower-failures",
+    "--aimed": "--after-ack",
 }
 # While there was one engine, ``engine`` said where its nodes ran.
 _PLACES: Final = ("local", "compose", "attached")
@@ -31,6 +37,8 @@ def migrate_manifest(stored: Mapping[str, Any]) -> dict[str, Any]:
         return manifest
     manifest["kind"] = kind_of(manifest)
     try:
+        if "command" in manifest:
+            manifest["command"] = _current_command(msgspec.convert(manifest["command"], list[str]))
         match manifest["kind"]:
             case "sweep" | "saturate":
                 manifest |= _of_sweep(manifest)
@@ -92,6 +100,22 @@ def migrate_scenario(stored: Mapping[str, Any]) -> dict[str, Any]:
     elif "place" in scenario:
         scenario.setdefault("acks", [""])
     return scenario
+
+
+def _current_command(words: Sequence[str]) -> list[str]:
+    """Reports suggest this command with other options, so it must be one that works today."""
+    command: list[str] = []
+    for word in words:
+        option, equals, value = word.partition("=")
+        current = _RENAMED_OPTIONS.get(option, option) + equals + value
+        if current == "--durable" and "saturate" in command[1:3]:
+            current = "--ack=fsync"
+        elif current == "--request-distribution=hotset":
+            current = "--request-distribution=hotspot"
+        elif current == "hotset" and command[-1:] == ["--request-distribution"]:
+            current = "hotspot"
+        command.append(current)
+    return command
 
 
 def _of_sweep(manifest: Mapping[str, Any]) -> dict[str, Any]:

@@ -112,10 +112,12 @@ def test_every_format_gives_the_same_times_in_every_encoding(name, tmp_path):
             assert (samples.times_ms, samples.warnings) == (pytest.approx(TIMES), [])
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "cp1252"])
-@pytest.mark.parametrize("header", ["rtt (µs)", "µs", "durée (µs)"])
+@pytest.mark.parametrize(
+    ("header", "encoding"),
+    [("rtt (µs)", "utf-8"), ("µs", "cp1252"), ("durée (µs)", "cp1252"), ("síť (µs)", "cp1250")],
+)
 def test_micro_sign_of_a_spreadsheet_is_not_taken_for_another_character(header, encoding, tmp_path):
-    """As cp950, which a guess among all code pages prefers, the times would be milliseconds."""
+    """Otherwise the times would be milliseconds or seconds."""
     path = saved(tmp_path, [header, *(str(1_000 * time_ms) for time_ms in WHOLE)], encoding)
     assert read_round_trips(path).times_ms == pytest.approx(WHOLE)
 
@@ -131,6 +133,7 @@ def test_micro_sign_of_a_spreadsheet_is_not_taken_for_another_character(header, 
         ("10.0.0.2의 응답: 바이트=32 시간={ms}ms TTL=64", "", "cp949"),
         ("Ответ от 10.0.0.2: число байт=32 время={ms}мс TTL=64", "", "cp866"),
         ("Ответ от 10.0.0.2: число байт=32 время={ms}мс TTL=64", "", "cp1251"),
+        ("Reply from 10.0.0.2: bytes=32 time={ms}мс TTL=64", "", "cp1251"),
         ("来自 10.0.0.2 的回复: 字节=32 时间={ms}ms TTL=64", "", "gbk"),
         ("10.0.0.2 からの応答: バイト数 =32 時間 ={ms}ms TTL=64", "", "cp932"),
     ],
@@ -139,6 +142,19 @@ def test_windows_ping_is_read_in_the_code_page_of_its_console(reply, summary, en
     extremes = "    Minimum = 31ms, Maximum = 40ms, Average = 32ms"
     path = saved(tmp_path, [*lines(reply, times=WHOLE), summary, extremes], encoding, "\r\n")
     samples = read_round_trips(path)
+    assert (samples.times_ms, samples.warnings) == (WHOLE, [])
+
+
+@pytest.mark.parametrize(
+    ("unit", "extremes", "encoding"),
+    [
+        ("мс", "Минимальное = 31 мсек, Максимальное = 40 мсек, Среднее = 32 мсек", "cp866"),
+        ("毫秒", "最短 = 31毫秒\uff0c最长 = 40毫秒\uff0c平均 = 32毫秒", "gbk"),
+    ],
+)
+def test_localized_summary_is_not_taken_for_a_reply(unit, extremes, encoding, tmp_path):
+    replies = lines(f"10.0.0.2: time={{ms}}{unit} TTL=64", times=WHOLE)
+    samples = read_round_trips(saved(tmp_path, [*replies, extremes], encoding))
     assert (samples.times_ms, samples.warnings) == (WHOLE, [])
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from orchestration.cli.main import cli
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.config.links import parse_links
 from orchestration.runner.lifecycle import ActiveRun
@@ -102,6 +103,23 @@ def test_resumed_run_keeps_its_format_and_its_fields(tmp_path):
 )
 def test_scenario_gets_its_current_names_and_implied_settings(scenario, today):
     assert migrate_scenario(scenario) == today
+
+
+@pytest.mark.parametrize(
+    ("typed", "today"),
+    [
+        ("sweep --keys=50", "sweep --record-count=50"),
+        ("sweep --key-choice hotset", "sweep --request-distribution hotspot"),
+        ("sweep --key-choice=hotset", "sweep --request-distribution=hotspot"),
+        ("sweep --durable --label hotset", "sweep --durable --label hotset"),
+        ("saturate --durable", "saturate --ack=fsync"),
+        ("chaos --further 1 --aimed", "chaos --follower-failures 1 --after-ack"),
+    ],
+)
+def test_stored_command_can_be_repeated(typed, today):
+    _, name, *arguments = migrate_manifest({"command": ["quorumeter", *typed.split()]})["command"]
+    assert [name, *arguments] == today.split()
+    assert cli.commands[name].make_context(name, arguments).params
 
 
 @pytest.mark.parametrize(

@@ -218,7 +218,7 @@ def test_scripts_may_have_any_unicode_encoding(cluster, run_trial, tmp_path, enc
 def test_another_encoding_is_named_unless_the_script_declares_it(cluster, tmp_path):
     path = tmp_path / "script.sql"
     path.write_text("SELECT 'é';", encoding="cp1252")
-    with pytest.raises(UsageError, match=r'line 1: .*invalid byte sequence for encoding "UTF8"'):
+    with pytest.raises(UsageError, match="Save it as UTF-8"):
         cluster.run_script(path)
     with pytest.raises(UsageError, match="Save it as UTF-8"):
         pgbench.rehearse(scenario_of(path), cluster, SECRET)

@@ -191,12 +191,12 @@ def test_options_replace_the_scenarios_existing_cluster(tmp_path):
     assert [row["k"] for row in predicted("--scenario", str(path), *options)] == [2]
 
 
-def test_quorum_that_the_scenarios_engine_cannot_have_needs_another_engine(tmp_path):
+def test_option_that_the_scenarios_engine_cannot_have_needs_another_engine(tmp_path):
     path = tmp_path / "scenario.toml"
-    path.write_text('[cluster]\nengine = "mariadb"\n')
-    options = ("--scenario", str(path), "--k", "2")
+    path.write_text('[cluster]\nengine = "postgres"\nack = "apply"\n')
+    options = ("--scenario", str(path), "--k", "2", "--delay-model", "independent")
     assert run(["predict", *options]) == 64
-    assert [row["k"] for row in predicted(*options, "--engine", "kv")] == [2]
+    assert [row["k"] for row in predicted(*options, "--engine", "kv", "--ack", "memory")] == [2]
 
 
 def test_a_quorum_that_the_named_engine_cannot_have_is_refused(capsys):
