@@ -1,8 +1,8 @@
 """Which requests to Locust's web UI are refused.
 
-Locust's UI accepts requests from pages of other sites, and sets any option that a request names.
-So any page open in a browser on this machine could start tests, and choose the server to which
-they send the cluster's token.
+Locust's UI sets any option that a request names, and its own check of other sites covers only
+some requests. A page open in a browser on this machine must not be able to start tests, or choose
+the server to which they send the cluster's token.
 """
 
 import ipaddress
