@@ -17,9 +17,9 @@ import msgspec
 from orchestration.analysis.links import Link, leaders_zone, same_links
 from orchestration.commands.drill.records import DrillRun, Setting
 from orchestration.commands.rehearsal.records import RehearsalManifest
-from orchestration.config.cluster_fields import clusters_of
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.limits import format_quorums
+from orchestration.engines.interface.cluster_fields import clusters_of
 from orchestration.engines.interface.identity import Identity, Relation, identify
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec, DelayModel
 from orchestration.engines.interface.unknown import (

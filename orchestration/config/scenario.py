@@ -10,10 +10,10 @@ from typing import Literal, Self, get_args
 import msgspec
 
 from orchestration.config import limits
-from orchestration.config.cluster_fields import scenario_fields
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.engines.interface import registry
+from orchestration.engines.interface.cluster_fields import scenario_fields
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.spec import Ack, ClusterSpec
 from orchestration.errors import UsageError

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from functools import partial
 
 from orchestration.config import limits
-from orchestration.config.cluster_fields import manifest_fields
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
 from orchestration.config.scenario import PlannedTrial, Scenario, records_bytes, written_bytes
+from orchestration.engines.interface.cluster_fields import manifest_fields
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.spec import ClusterSpec

@@ -101,7 +101,7 @@ def test_a_faulty_package_is_named_and_breaks_no_other_engine(site, tmp_path):
     entries = (f"{name} = {target}" for name, (target, _) in FAULTY_ENTRY_POINTS.items())
     (metadata / "entry_points.txt").write_text("\n".join(["[quorumeter.engines]", *entries]))
     (tmp_path / "faulty.py").write_text(
-        "import dataclasses, minidb\nPOSTGRES = replace(minidb.MINIDB, name='postgres')"
+        "import copy, minidb\nPOSTGRES = copy.replace(minidb.MINIDB, name='postgres')"
     )
     tool, variables = Tool(tmp_path), with_packages(site, tmp_path)
 

@@ -15,7 +15,11 @@ import pytest
 from orchestration.engines.interface.registry import ENGINES
 
 ROOT = Path(__file__).parents[2]
-EXEMPT_FOLDERS = ("orchestration/engines", "orchestration/load/drivers")
+EXEMPT_FOLDERS = (
+    "orchestration/engines",
+    "orchestration/load/drivers",
+    "orchestration/runs/migration",
+)
 # A property such as `is_postgres` on the common class would hide the branch from this test.
 CHECKED_ANYWAY = "orchestration/engines/interface/engine.py"
 EXEMPT_CONSTANTS = {

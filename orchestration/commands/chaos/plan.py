@@ -15,9 +15,9 @@ from orchestration.analysis.links import leaders_zone, same_links, zones_of_node
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.config.cluster import ClusterRequest
-from orchestration.config.cluster_fields import scenario_fields
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults import FAULTS, SILENT_FOLLOWER, Fault, injectable
+from orchestration.engines.interface.cluster_fields import scenario_fields
 from orchestration.engines.interface.engine import OWN_RULE, Engine
 from orchestration.engines.interface.registry import all_engines, find
 from orchestration.engines.interface.spec import DELAY_MODELS, NO_DELAY_MS, ClusterSpec

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from orchestration.config import cluster_fields
+from orchestration.engines.interface import cluster_fields
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from orchestration.runs.migration import is_current
 

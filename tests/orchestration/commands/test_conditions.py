@@ -20,10 +20,10 @@ from orchestration.commands.compare import results as sweeps
 from orchestration.commands.conditions import RunConditions, of_calibration, of_sweep
 from orchestration.commands.drill.records import DrillPlan
 from orchestration.commands.rehearsal.records import RehearsalPlan
-from orchestration.config.cluster_fields import manifest_fields, scenario_fields
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import Scenario
 from orchestration.engines.interface import registry
+from orchestration.engines.interface.cluster_fields import manifest_fields, scenario_fields
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from orchestration.errors import UsageError
 from orchestration.report.settings import label_of

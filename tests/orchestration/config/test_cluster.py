@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
-from orchestration.config import cluster_fields
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links
+from orchestration.engines.interface import cluster_fields
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError

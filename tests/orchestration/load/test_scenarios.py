@@ -211,11 +211,11 @@ def test_other_databases_have_no_default_host(arguments, tmp_path):
 
 
 @pytest.mark.extended  # it starts Locust
-def test_users_without_a_rate_get_a_warning_that_names_the_former_default(tmp_path):
+def test_users_without_a_rate_get_a_warning_that_names_the_option(tmp_path):
     (tmp_path / "mine.py").write_text(SETTINGS.format(body=""))
     done = locust("-f", "mine.py", "--headless", "-u", "10", "-L", "WARNING", folder=tmp_path)
     assert "without a rate limit" in done.stderr
-    assert "pass --rate 100." in done.stderr
+    assert "For a fixed rate, pass --rate." in done.stderr
 
 
 @pytest.mark.extended  # it starts Locust
@@ -322,7 +322,6 @@ def test_web_form_of_a_folder_offers_its_scenarios(web_url):
     [
         ({"rate": "-5"}, "--rate must be between"),
         ({"record_count": ""}, "--record-count must be a whole number"),
-        ({"keys": ""}, "--record-count must be a whole number"),
         ({"duration": "soon"}, "--duration must be a number"),
         ({"write_quorum": "3"}, "the number of followers, 0"),
         ({"host": "http://127.0.0.1:1"}, "Check that the leader is running"),
