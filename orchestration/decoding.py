@@ -15,6 +15,7 @@ import webencodings
 
 # UTF-32, and UTF-16 without a mark, can be decoded, but have zeros among their first characters.
 _FIRST_CHARACTERS: Final = 4
+_AS_BYTES: Final = "quorumeter-bytes"
 _AS_WESTERN: Final = "quorumeter-cp1252"
 
 
@@ -25,7 +26,7 @@ class NotTextError(ValueError):
         super().__init__("the file is neither UTF-8 nor UTF-16 text. Save it as UTF-8")
 
 
-def decode(chunks: Iterable[bytes], errors: str = "strict") -> Iterator[str]:
+def _decode(chunks: Iterable[bytes], errors: str = "strict") -> Iterator[str]:
     """Yield the text of a file of any size, or raise `NotTextError`."""
     start = ""
     try:
@@ -41,12 +42,15 @@ def decode(chunks: Iterable[bytes], errors: str = "strict") -> Iterator[str]:
 
 def decode_text(data: bytes) -> str:
     """Return exactly the text of a file."""
-    return "".join(decode([data]))
+    text = "".join(_decode([data]))
+    if "\0" in text:  # PowerShell's >> has appended UTF-16 to UTF-8
+        raise NotTextError
+    return text
 
 
 def decode_log(data: bytes) -> str:
     """Return a file whose numbers matter. Invalid bytes are read as Windows-1252."""
-    return "".join(decode([data], _AS_WESTERN))
+    return "".join(_decode([data], _AS_WESTERN))
 
 
 def as_utf8(chunks: Iterable[bytes]) -> Iterator[bytes]:
@@ -55,8 +59,15 @@ def as_utf8(chunks: Iterable[bytes]) -> Iterator[bytes]:
     A SQL script can declare its encoding or have binary values, and a history can end inside a
     character.
     """
-    for text in decode(chunks, "surrogateescape"):
+    for text in _decode(chunks, _AS_BYTES):
         yield text.encode(errors="surrogateescape")
+
+
+def _as_bytes(error: UnicodeError) -> tuple[str | bytes, int]:
+    invalid = cast("UnicodeDecodeError", error)
+    if invalid.encoding != "utf-8":
+        raise error  # bytes of UTF-16 would mean something else in UTF-8
+    return codecs.lookup_error("surrogateescape")(invalid)
 
 
 def _as_western(error: UnicodeError) -> tuple[str, int]:
@@ -66,4 +77,5 @@ def _as_western(error: UnicodeError) -> tuple[str, int]:
     return data.decode("cp1252", errors="replace"), invalid.end
 
 
+codecs.register_error(_AS_BYTES, _as_bytes)
 codecs.register_error(_AS_WESTERN, _as_western)

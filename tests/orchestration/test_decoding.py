@@ -36,6 +36,7 @@ def test_unicode_text_comes_back_exactly(text, saver, chunk_bytes):
         "secret".encode("utf-32"),
         "secret".encode("utf-16")[:-1],
         "secré".encode()[:-1],
+        b"secret\r\n" + "\r\n".encode("utf-16-le"),
     ],
 )
 def test_other_data_is_refused_without_quoting_it(data):
@@ -55,6 +56,11 @@ def test_script_that_the_client_would_misread_is_not_passed_on(encoding):
     """psql ends a line at its first zero. The last byte is missing, which spoils valid UTF-16."""
     with pytest.raises(NotTextError):
         [*as_utf8(["SELECT 1".encode(encoding)[:-1]])]
+
+
+def test_half_a_character_of_utf16_is_not_passed_on_as_bytes():
+    with pytest.raises(NotTextError):
+        [*as_utf8(["SELECT 'a\ude80b'".encode("utf-16", errors="surrogatepass")])]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -3,14 +3,14 @@
 import re
 import subprocess
 import tempfile
-from collections import deque
 from collections.abc import Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import IO, cast
 
-from orchestration.decoding import NotTextError, as_utf8, decode
+from orchestration.decoding import NotTextError, as_utf8
 from orchestration.errors import ClusterError, UsageError
-from orchestration.input_files import INIT_SCRIPT, read_chunks
+from orchestration.input_files import INIT_SCRIPT, lines_of, read_chunks
 from orchestration.system.processes import TAIL_LINES
 from orchestration.system.terminal import is_reader_gone
 
@@ -47,19 +47,20 @@ def run_client(
         file = script.parent / (error.groupdict().get("file") or script.name)
         raise UsageError(
             f"--init failed at {file}, line {error['line']}: {error['message'].strip()}"
-            + _encoding_advice(script)
+            + _encoding_advice(script, int(error["line"]))
         )
     # psql explains on stdout that it cannot read an archive of pg_dump.
     last_lines = "\n".join((stderr or stdout).strip().splitlines()[-TAIL_LINES:])
     raise ClusterError(f"{program.name} could not run {script}:\n{last_lines}")
 
 
-def _encoding_advice(script: Path) -> str:
+def _encoding_advice(script: Path, last_line: int) -> str:
     """The server's error does not always say that the encoding is its cause."""
     try:
-        deque(decode(read_chunks(script, INIT_SCRIPT)), maxlen=0)
-    except NotTextError as problem:
-        return f"\nThe cause may be that {problem}."
+        for line in islice(lines_of(as_utf8(read_chunks(script, INIT_SCRIPT))), last_line):
+            line.decode()
+    except UnicodeDecodeError, NotTextError:
+        return "\nThe script is not UTF-8 text. Save it as UTF-8, unless it has binary values."
     return ""
 
 

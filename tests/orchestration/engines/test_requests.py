@@ -38,7 +38,8 @@ def answer_late(service, lines, count):
 
 def test_late_reply_of_nats_is_not_taken_for_the_next_one(require_server, tmp_path):
     require_server("nats")
-    with open_cluster(*described("nats", followers=0, ack="memory", log_dir=tmp_path)) as cluster:
+    folders = {"log_dir": tmp_path / "logs", "data_dir": tmp_path / "data"}
+    with open_cluster(*described("nats", followers=2, ack="memory", **folders)) as cluster:
         url = httpx.URL(cluster.leader_url)
         with (
             socket.create_connection((url.host, url.port), 60) as service,

@@ -228,9 +228,10 @@ def test_another_encoding_is_named_unless_the_script_declares_it(cluster, tmp_pa
 
 def test_init_stops_at_an_error_or_at_damage_in_a_large_script(cluster, tmp_path):
     path = tmp_path / "script.sql"
-    path.write_text("SELEC 1;\n" + "SELECT 1;\n" * 500_000)
-    with pytest.raises(UsageError, match="line 1: "):
+    path.write_bytes(b"SELEC 1;\n" + b"SELECT 1;\n" * 500_000 + b"SELECT '\xff';")
+    with pytest.raises(UsageError, match="line 1: ") as failure:
         cluster.run_script(path)
+    assert "UTF-8" not in str(failure.value)
     path.write_bytes(("-- a comment\n" * 10_000).encode("utf-16")[:-1])
     with pytest.raises(UsageError, match="Save it as UTF-8"):
         cluster.run_script(path)
