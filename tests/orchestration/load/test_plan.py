@@ -5,6 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestration.load.contract.plan import MIN_IN_FLIGHT_LIMIT, NS_PER_S, LoadPlan, Share
+from orchestration.load.integration.options import plan_from
 
 
 @settings(deadline=None)
@@ -118,3 +119,12 @@ def test_share_of_a_process_that_does_not_exist_is_refused(index, count):
     """A wrong index would send some arrivals twice and others never."""
     with pytest.raises(ValueError, match="does not exist"):
         Share(index, count)
+
+
+@pytest.mark.parametrize(
+    ("texts", "value_bytes", "write_quorum"),
+    [(("64", " "), (64, 64), None), (("64:1024", "0"), (64, 1024), 0)],
+)
+def test_texts_of_the_form_become_values(texts, value_bytes, write_quorum):
+    plan = plan_from(dict(zip(("value_bytes", "write_quorum"), texts, strict=True)))
+    assert (plan.value_bytes, plan.write_quorum) == (value_bytes, write_quorum)
