@@ -11,6 +11,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from opcode import opmap
 from types import FrameType
 from typing import Self
 
@@ -18,6 +19,7 @@ from orchestration.errors import of_signal
 
 PARENT_POLL_S = 0.5
 RESEND_AFTER_S = 0.05
+_INSTRUCTION_BYTES = 2
 _SIGNAL_NAMES = ("SIGINT", "SIGTERM", "SIGBREAK", "SIGHUP")
 
 
@@ -41,6 +43,7 @@ class SignalGuard:
         self._first_signum: int | None = None
         self._is_raised = False
         self._is_urgent = False
+        self._is_postponed = False
         self._holds = 0
         self._soft_holds = 0
         self._previous_handlers: dict[int, object] = {}
@@ -85,12 +88,21 @@ class SignalGuard:
             self._soft_holds -= 1
         self._raise_if_due()
 
-    def _on_signal(self, signum: int, _frame: FrameType | None) -> None:
+    def _on_signal(self, signum: int, frame: FrameType | None) -> None:
         if self._first_signum is None:
             self._first_signum = signum
         elif signum == signal.SIGINT:
             self._is_urgent = True
-        self._raise_if_due()
+        # Only once, because the statement may be waiting for a lock that it will never get.
+        self._is_postponed = not self._is_postponed and _is_entering_with(frame)
+        if self._is_postponed:
+            threading.Thread(target=self._signal_again, daemon=True).start()
+        else:
+            self._raise_if_due()
+
+    def _signal_again(self) -> None:
+        if not self._has_exited.wait(RESEND_AFTER_S):
+            _signal_main_thread(signal.SIGTERM)  # it raises the first signal
 
     def _on_unraisable(self, error: sys.UnraisableHookArgs) -> None:
         """Python discards an exception in a finalizer, and later signals would then be ignored."""
@@ -123,6 +135,17 @@ class SignalGuard:
             if os.getppid() != parent_pid or not psutil.pid_exists(parent_pid):
                 _signal_main_thread(signal.SIGTERM)
                 return
+
+
+def _is_entering_with(frame: FrameType | None) -> bool:
+    """Whether a frame is in the call of ``__enter__``.
+
+    Python 3.14 runs a handler before the block is protected. An exception would then skip
+    ``__exit__``, and a lock would stay locked forever.
+    """
+    if frame is None or frame.f_lasti < _INSTRUCTION_BYTES:
+        return False
+    return frame.f_code.co_code[frame.f_lasti - _INSTRUCTION_BYTES] == opmap["LOAD_SPECIAL"]
 
 
 def _stop_signals() -> list[int]:
