@@ -21,18 +21,17 @@ def hold_until_interrupted(manager):
 
 
 def test_signal_right_after_entering_does_not_skip_the_exit():
-    exits = []
+    lock = threading.Lock()
+    lock.acquire()
 
     class Entered:
         # Like that of a lock, it runs no Python code, so the handler runs in the caller's frame.
         __enter__ = staticmethod(partial(_thread.interrupt_main, signal.SIGINT))
-
-        def __exit__(self, *_):
-            exits.append(True)
+        __exit__ = lock.__exit__
 
     with pytest.raises(Interrupted, match="SIGINT"):
         hold_until_interrupted(Entered())
-    assert exits
+    assert not lock.locked()
 
 
 @pytest.mark.skipif(not hasattr(signal, "pthread_kill"), reason="Windows cannot interrupt a lock")
