@@ -8,6 +8,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
+from orchestration.decoding import decode_log
 from orchestration.text import count, series
 
 FORMATS: Final = (
@@ -36,6 +37,16 @@ _UNITS: Final[Mapping[str, _Unit]] = {
     }.items()
     for spelling in spellings.split()
 }
+# "µs" as it is read from the code pages whose µ is not that of Windows-1252.
+_MICROSECONDS_ELSEWHERE: Final = "|".join(
+    re.escape(decode_log(unit.encode(code_page)))
+    for unit, code_pages in {
+        "\N{MICRO SIGN}s": ("cp850",),
+        "\N{GREEK SMALL LETTER MU}s": ("cp932", "gbk", "cp949", "cp950", "cp1253"),
+    }.items()
+    for code_page in code_pages
+)
+_GARBLED_MICROSECONDS: Final = re.compile(rf"(?<![^\W\d_])(?:{_MICROSECONDS_ELSEWHERE})\b")
 # Words in the header of the column to read; the first kind that any column has decides.
 _COLUMN_WORDS: Final = (
     {"rtt", "latency", "round", "roundtrip", "delay", "duration", "response"},
@@ -74,7 +85,7 @@ class _Row(NamedTuple):
 def read_table(lines: Sequence[str]) -> Samples:
     """Return the times in the only column, or in the one whose header names a latency."""
     numbered = [
-        (number, line)
+        (number, line if line.isascii() else _GARBLED_MICROSECONDS.sub("µs", line))
         for number, line in enumerate(lines, start=1)
         if line.strip() and not _is_comment(line.strip())
     ]

@@ -114,7 +114,11 @@ def test_every_format_gives_the_same_times_in_every_encoding(name, tmp_path):
 
 @pytest.mark.parametrize(
     ("header", "encoding"),
-    [("rtt (µs)", "utf-8"), ("µs", "cp1252"), ("durée (µs)", "cp1252"), ("síť (µs)", "cp1250")],
+    [
+        *[("rtt (µs)", "utf-8"), ("µs", "cp1252"), ("durée (µs)", "cp1252")],
+        *[("síť (µs)", "cp1250"), ("rtt_µs", "cp850")],
+        *[("rtt (μs)", page) for page in ("cp932", "gbk", "cp949", "cp950", "cp1253")],
+    ],
 )
 def test_micro_sign_of_a_spreadsheet_is_not_taken_for_another_character(header, encoding, tmp_path):
     """Otherwise the times would be milliseconds or seconds."""
