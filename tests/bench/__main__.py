@@ -29,6 +29,7 @@ from tests.bench.predictions import DELAYED_ENGINES, measure_links, measure_theo
 from tests.bench.reads import measure_reads
 from tests.bench.recorder import measure_recorder
 from tests.bench.saturate import measure_saturate
+from tests.bench.scale.measure import measure_scale
 from tests.bench.speed import measure_speed, measure_start
 from tests.bench.storage import measure_storage
 from tests.bench.store import why_unavailable
@@ -83,6 +84,7 @@ PARTS = {
     "links": Part(measure_links, engines=DELAYED_ENGINES),
     "saturate": Part(measure_saturate, ("wrk",)),
     "histories": Part(measure_histories),
+    "scale": Part(measure_scale),
 }
 
 

@@ -25,7 +25,7 @@ def measure_histories(bench: Bench) -> None:
     """Generate one history, and check it once per round."""
     with bench.fresh_folder() as folder:
         path = folder / "history.jsonl"
-        write_history(path)
+        write_history(path, seed=1, operations=OPERATIONS)
         times_s, memory_gb = [], 0.0
         for _ in range(bench.rounds):
             began_s = time.monotonic()
@@ -40,13 +40,13 @@ def measure_histories(bench: Bench) -> None:
     bench.print_maximum("Peak memory (GB)", memory_gb, GOAL_GB)
 
 
-def write_history(path: Path) -> None:
+def write_history(path: Path, seed: int, *, operations: int) -> None:
     """A correct history: each operation happens when it begins."""
-    source = random.Random(1)
+    source = random.Random(seed)
     free = [(0, client) for client in range(CLIENTS)]
     names, values = list(range(CLIENTS)), [None] * KEYS
     planned = []
-    for number in range(OPERATIONS):
+    for number in range(operations):
         at_ns, client = free[0]
         start_ns = at_ns + source.randrange(1_000, 50_000)
         end_ns = start_ns + source.randrange(50_000, 2_000_000)
