@@ -12,7 +12,7 @@ from starlette.convertors import Convertor, register_url_convertor
 
 from kv_app.addresses import base_url
 from kv_app.api.access import token_dependency
-from kv_app.api.answers import document_errors, encode_json
+from kv_app.api.answers import document_errors, encode_json, in_turns
 from kv_app.api.ops import BucketNumber, dump_json
 from kv_app.api.schemas import (
     DelaysAnswer,
@@ -252,7 +252,7 @@ async def _replica_status_json(leader: Leader, peers: HttpPeers) -> AsyncIterato
     head = _links(leader).model_dump(mode="json")
     head["positions"] = head.pop("links")
     yield encode_json(head)[:-1] + b',"leader":'
-    for part in dump_json(leader.state):
+    async for part in in_turns(dump_json(leader.state)):
         yield part
     yield b',"followers":{'
     for number, link in enumerate(tuple(leader.links)):

@@ -1,6 +1,7 @@
 """The node's responses: JSON over plain ASGI, and one format for all errors."""
 
-from collections.abc import Iterable
+import asyncio
+from collections.abc import AsyncIterator, Iterable
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -90,6 +91,17 @@ async def send_ok(send: Send, body: bytes) -> None:
     headers = [_JSON_HEADER, (b"content-length", b"%d" % len(body))]
     await send({"type": "http.response.start", "status": 200, "headers": headers})
     await send({"type": "http.response.body", "body": body})
+
+
+async def in_turns(parts: Iterable[bytes]) -> AsyncIterator[bytes]:
+    """Yields the parts of a long response, and lets other tasks run after each.
+
+    The server itself waits only for a client that reads slowly. And Starlette would run a plain
+    generator in a thread, although it reads the event loop's data.
+    """
+    for part in parts:
+        yield part
+        await asyncio.sleep(0)
 
 
 def error_response(error: StoreError, **defaults: object) -> Response:

@@ -1,7 +1,7 @@
 """The endpoints that every node serves: health, readiness, and its data."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import Annotated
 
@@ -9,7 +9,7 @@ from fastapi import APIRouter, Depends, Query, Request
 from fastapi.responses import StreamingResponse
 
 from kv_app.api.access import check_token
-from kv_app.api.answers import document_errors, encode_json
+from kv_app.api.answers import document_errors, encode_json, in_turns
 from kv_app.api.schemas import (
     DigestAnswer,
     HealthAnswer,
@@ -80,7 +80,7 @@ def router(node: Node) -> APIRouter:
     async def dump(request: Request) -> StreamingResponse:
         """Streams all keys and values that are readable on this node."""
         check_token(node.settings.cluster_token, request.headers.raw)
-        return StreamingResponse(_as_async(dump_json(node.state)), media_type="application/json")
+        return StreamingResponse(in_turns(dump_json(node.state)), media_type="application/json")
 
     @routes.get(
         "/digest",
@@ -99,9 +99,7 @@ def router(node: Node) -> APIRouter:
         check_token(node.settings.cluster_token, request.headers.raw)
         while not node.state.prepare_digests(DIGEST_KEYS_PER_TURN):  # noqa: ASYNC110  it does work
             await asyncio.sleep(0)
-        return StreamingResponse(
-            _as_async(digest_json(node, bucket)), media_type="application/json"
-        )
+        return StreamingResponse(in_turns(digest_json(node, bucket)), media_type="application/json")
 
     return routes
 
@@ -155,9 +153,3 @@ def _members(parts: Iterator[dict[str, object]]) -> Iterator[bytes]:
             yield separator + encode_json(part)[1:-1]
             separator = b","
     yield b"}"
-
-
-async def _as_async(parts: Iterator[bytes]) -> AsyncIterator[bytes]:
-    """Makes Starlette run a generator in the event loop, whose data it reads, not in a thread."""
-    for part in parts:
-        yield part

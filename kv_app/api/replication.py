@@ -1,7 +1,6 @@
 """The endpoints for other nodes: the replication channel, and the requests of a promotion."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
 from typing import Final
 
 import msgspec
@@ -11,7 +10,7 @@ from starlette.routing import BaseRoute, Route, WebSocketRoute
 from starlette.types import Message, Receive, Scope, Send
 
 from kv_app.api.access import check_token
-from kv_app.api.answers import error_response
+from kv_app.api.answers import error_response, in_turns
 from kv_app.api.requests import media_type_of
 from kv_app.core.calls import FetchSnapshot, Question
 from kv_app.core.messages import CLOSE_REFUSED, DECODE_ERRORS, close_reason
@@ -74,11 +73,13 @@ class AsgiChannel:
     Attributes:
         is_congested: Always False, because a message is read only after the replies to the previous
             one are sent.
+        last_received_s: Always 0, because the server passes on only complete messages.
         closed: Done when the channel has ended, with the reason.
     """
 
     def __init__(self, listener: Listener, receive: Receive, send: Send) -> None:
         self.is_congested = False
+        self.last_received_s = 0.0
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._listener = listener
         self._receive, self._send = receive, send
@@ -171,12 +172,7 @@ class CallEndpoint:
             answer = await self._node.responder.answer(_decode_question(body))
             return Response(_encode(answer), media_type=MEDIA_TYPE)
         frames = self._node.responder.snapshot(_decode_fetch_snapshot(body))
-        return StreamingResponse(_stream_frames(frames), media_type=MEDIA_TYPE)
-
-
-async def _stream_frames(frames: Iterator[bytes]) -> AsyncIterator[bytes]:
-    for frame in frames:
-        yield framed(frame)
+        return StreamingResponse(in_turns(map(framed, frames)), media_type=MEDIA_TYPE)
 
 
 def routes(node: Node) -> list[BaseRoute]:

@@ -1,7 +1,9 @@
 """Replaces a replica's log by the base of a new epoch, in one step (rule 15)."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
+from itertools import batched, chain
+from typing import Final
 
 from kv_app.core.log import EntryLog, HeldPositions
 from kv_app.core.membership import BaseRecord, HardState, Promise
@@ -9,6 +11,9 @@ from kv_app.core.messages import Entry, Operation, encode
 from kv_app.replica.replica import Replica
 from kv_app.replica.staging import StagedLog, StagedSnapshot
 from kv_app.storage.quarantine import quarantine
+
+# The new entries are settled in groups of this many. Until then, each costs additional memory.
+SETTLED_AT_ONCE: Final = 16
 
 
 def rebase(
@@ -46,16 +51,19 @@ def rebase(
             quarantine(replica.settings.data_dir, replica.hard_state.node_id, record.epoch, dropped)
     entries = sorted(staged.entries.values(), key=lambda entry: entry.seq)
     hard_state = replace(replica.hard_state, base=record, promise=promise)
+    agreed = _last_agreed(replica, staged)
     if replica.group_commit is not None:
         # Entries of the old epoch that still wait for the disk must not overwrite the new log.
-        replica.group_commit.drop()
+        replica.group_commit.drop(staged.keep)
     if staged.snapshot is None:
-        _replace_tail(replica, staged.keep, hard_state, entries, dropped)
+        _replace_tail(replica, staged.keep, agreed, hard_state, entries, dropped)
     else:
         _replace_all(replica, staged.snapshot, hard_state, entries)
-    replica.settled_seq = replica.held.contiguous
+    replica.settled_seq = staged.keep
     replica.stable_seq = max(stable_seq, replica.settled_seq)
-    replica.take(entries)
+    for group in batched(entries, SETTLED_AT_ONCE, strict=False):
+        replica.take(group)
+        replica.note_stable(stable_seq)
     replica.note_stable(stable_seq)
 
 
@@ -67,33 +75,55 @@ def _dropped(replica: Replica, staged: StagedLog, record: BaseRecord) -> list[En
     dropped then count too, and an entry is reconstructed from each.
     """
     is_forced = replica.base_epoch < record.forced
-    older: list[Entry] = []
-    if is_forced:
-        for key, version in replica.state.older(replica.log.last_dropped_seq):
-            operation = Operation.DELETE if version.value is None else Operation.PUT
-            older.append(Entry(version.epoch, version.seq, operation, key, version.value, None))
-    older.sort(key=lambda entry: entry.seq)
+    # Without a snapshot, the new log keeps everything that the old one has dropped.
+    older = _older(replica) if is_forced and staged.snapshot is not None else ()
     held = replica.log.above(0 if is_forced else replica.settled_seq)
-    return [entry for entry in (*older, *held) if not staged.shows(entry, record)]
+    missing = (entry for entry in chain(older, held) if not staged.shows(entry, record))
+    return sorted(missing, key=lambda entry: entry.seq)
+
+
+def _older(replica: Replica) -> Iterator[Entry]:
+    """Yields an entry for each version whose own entry the log has dropped."""
+    for key, version in replica.state.older(replica.log.last_dropped_seq):
+        operation = Operation.DELETE if version.value is None else Operation.PUT
+        yield Entry(version.epoch, version.seq, operation, key, version.value, None)
+
+
+def _last_agreed(replica: Replica, staged: StagedLog) -> int:
+    """Returns the position up to which the replica's entries are written, and in the new log."""
+    if replica.group_commit is not None and replica.group_commit.has_unwritten:
+        return staged.keep
+    for entry in replica.log.above(staged.keep):
+        if staged.entries.get(entry.seq) != entry:
+            return entry.seq - 1
+    return replica.held.max_seq
 
 
 def _replace_tail(
     replica: Replica,
     keep: int,
+    agreed: int,
     hard_state: HardState,
     entries: Sequence[Entry],
     dropped: Sequence[Entry],
 ) -> None:
-    """Replaces a replica's entries above a position, on the disk and in memory."""
-    storage = replica.storage
+    """Removes a replica's entries above ``agreed``, and writes the new ones that it lacks.
+
+    After a restart, both logs are usually the same, and only the metadata is written.
+    """
+    held, storage = replica.held, replica.storage
     if storage is not None:
         stored = storage.hard_state
         stable = (stored.stable[0], min(stored.stable[1], keep))
         hard_state = replace(hard_state, checkpointed=stored.checkpointed, stable=stable)
+        new = (entry for entry in entries if entry.seq > agreed or not held.holds(entry.seq))
         with replica.exit_on_failure():
-            storage.replace_tail(hard_state, keep, _encoded(entries))
+            storage.replace_tail(hard_state, agreed, _encoded(new))
         hard_state = storage.hard_state
     replica.hard_state = hard_state
+    if agreed == held.max_seq:
+        return
+    # A key remembers only its newest settled version, so all unsettled entries are rolled back.
     replica.state.revert_uncommitted()
     for entry in dropped:
         replica.idempotency.forget(entry)
@@ -119,5 +149,5 @@ def _replace_all(
     replica.held = HeldPositions(snapshot.position)
 
 
-def _encoded(entries: Sequence[Entry]) -> list[tuple[int, int, bytes]]:
-    return [(entry.epoch, entry.seq, encode(entry)) for entry in entries]
+def _encoded(entries: Iterable[Entry]) -> Iterator[tuple[int, int, bytes]]:
+    return ((entry.epoch, entry.seq, encode(entry)) for entry in entries)

@@ -8,12 +8,13 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from kv_app.addresses import own_url, recorded_url
-from kv_app.core.log import EntryLog, HeldPositions
+from kv_app.core.log import EntryLog, HeldPositions, estimated_bytes
 from kv_app.core.membership import BaseRecord, HardState, Role
 from kv_app.errors import StorageError
 from kv_app.replica.idempotency import IdempotencyIndex
 from kv_app.replica.state import State
 from kv_app.settings import Settings
+from kv_app.storage.checkpoints import Margin
 from kv_app.storage.database import Storage
 
 logger = logging.getLogger("kv_app")
@@ -27,13 +28,15 @@ class Recovered:
         state: All versions, including those of entries that may not be committed.
         held: The positions that the node holds.
         idempotency: The idempotency keys of its writes.
-        log: The entries that are not checkpointed yet.
+        log: The entries that are not checkpointed yet, as far as its limits allow.
+        margin: Which of them are too new to be checkpointed.
     """
 
     state: State
     held: HeldPositions
     idempotency: IdempotencyIndex
     log: EntryLog
+    margin: Margin
 
 
 def open_disk(settings: Settings) -> Storage | None:
@@ -78,11 +81,11 @@ def recover(
     Raises:
         StorageError: The disk failed, or its data is corrupt.
     """
-    state, idempotency = State(), IdempotencyIndex(idempotency_keys)
+    state, idempotency, margin = State(), IdempotencyIndex(idempotency_keys), Margin()
     if log is None:
         log = EntryLog(sys.maxsize, sys.maxsize)
     if storage is None:
-        return Recovered(state, HeldPositions(), idempotency, log)
+        return Recovered(state, HeldPositions(), idempotency, log, margin)
     storage.sync()
     log.last_dropped_seq = storage.hard_state.checkpointed[1]
     held = HeldPositions(log.last_dropped_seq)
@@ -90,13 +93,19 @@ def recover(
         state.install(key, version)
     for write in storage.remembered():
         idempotency.restore(write)
+    _, stable_seq = storage.hard_state.stable
     for entry in storage.entries():
         held.add(entry.seq)
         log.extend((entry,))
-        # The last entries may be uncommitted, so a new epoch can roll them back.
-        state.apply_unsettled(entry)
+        settled_seq = min(stable_seq, held.contiguous)
+        if entry.seq <= settled_seq:
+            state.apply(entry)
+            log.trim(settled_seq)
+        else:  # it may be uncommitted, so a new epoch can roll it back
+            state.apply_unsettled(entry)
         idempotency.remember(entry)
-    return Recovered(state, held, idempotency, log)
+        margin.note(settled_seq, estimated_bytes(entry))
+    return Recovered(state, held, idempotency, log, margin)
 
 
 def stored_role(hard_state: HardState, settings: Settings) -> Role:

@@ -14,10 +14,11 @@ from kv_app.core.log import EntryLog, Log, LogRecord
 from kv_app.core.membership import NO_POSITION, Config, HardState, Position, Promise
 from kv_app.core.messages import Entry, RememberedWrite, Version, encode
 from kv_app.errors import StorageError
-from kv_app.replica.recovery import open_disk, recover
+from kv_app.replica.recovery import Recovered, open_disk, recover
 from kv_app.replica.staging import StagedLog
 from kv_app.replica.state import CONFIG_KEY
 from kv_app.settings import Settings
+from kv_app.storage.checkpoints import Checkpoints
 from kv_app.storage.database import Storage
 from kv_app.storage.group_commit import GroupCommit
 
@@ -69,11 +70,11 @@ class Replica:
         self.storage = storage
         self._on_failure = on_failure or _raise
         self.group_commit = None
-        self._load(storage)
+        recovered = self._load(storage)
         if storage is not None:
-            self.group_commit = GroupCommit(
-                storage, self._oldest_remembered, self._on_failure, executor
-            )
+            margin, fail = recovered.margin, self._on_failure
+            checkpoints = Checkpoints(storage, margin, self._oldest_remembered, fail)
+            self.group_commit = GroupCommit(storage, checkpoints, fail, executor)
 
     @classmethod
     def open(
@@ -101,7 +102,7 @@ class Replica:
         if storage is not None:
             storage.close()
 
-    def _load(self, storage: Storage | None) -> None:
+    def _load(self, storage: Storage | None) -> Recovered:
         settings = self.settings
         log = EntryLog(settings.log_entries, settings.log_bytes)
         recovered = recover(storage, settings.idempotency_keys, log)
@@ -110,6 +111,7 @@ class Replica:
         self.stable_seq, self.settled_seq = 0, self.log.last_dropped_seq
         if storage is not None:
             self.note_stable(storage.hard_state.stable[1])
+        return recovered
 
     def _oldest_remembered(self) -> Position | None:
         """Returns the position below which idempotency keys are forgotten; None if none are."""
@@ -216,7 +218,7 @@ class Replica:
         """
         if self.group_commit is None:
             return True
-        self.group_commit.add([(entry.epoch, entry.seq, encode(entry)) for entry in entries], done)
+        self.group_commit.add(entries, list(map(encode, entries)), done)
         return False
 
     async def flush(self) -> None:
@@ -244,7 +246,7 @@ class Replica:
         # A deletion is remembered while any log may still hold an older entry of its key.
         forgotten = settled - self.settings.log_entries
         if self.group_commit is not None:
-            self.group_commit.checkpoint_to = (self.promised, settled)
+            self.group_commit.checkpoints.settled = (self.promised, settled)
         if self.storage is not None:
             # Until a deletion is checkpointed, the disk still has the value that it deletes.
             forgotten = min(forgotten, self.storage.hard_state.checkpointed[1])
@@ -304,7 +306,7 @@ class Replica:
 
     def stage(self, keep: int) -> StagedLog:
         """Returns an empty log that will replace everything above a position; see ``rebase``."""
-        return StagedLog(keep, self.settings.idempotency_keys, self.storage)
+        return StagedLog(keep, self.settings.idempotency_keys, self.storage, self.log, self.state)
 
 
 def config_value(config: Config) -> str:
@@ -354,8 +356,8 @@ def return_log(replica: Replica, log: Log, unwritten: Sequence[LogRecord], settl
     """
     if unwritten and replica.group_commit is not None:
         # The leader's flush would have written them, but it no longer does.
-        entries = [(record.entry.epoch, record.entry.seq, record.encoded) for record in unwritten]
-        replica.group_commit.add(entries, lambda: None)
+        entries = [record.entry for record in unwritten]
+        replica.group_commit.add(entries, [record.encoded for record in unwritten], lambda: None)
     replica.held.advance(log.last_seq)
     replica.stable_seq = max(replica.stable_seq, settled)
     replica.settled_seq = max(replica.settled_seq, settled)

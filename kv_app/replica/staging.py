@@ -1,13 +1,14 @@
 """The log of a new epoch while it arrives, beside the replica whose log it will replace.
 
 The replica keeps its old log until the new one is complete, since a promotion may still need it.
-Then ``rebase`` replaces the old log by the new one.
+Then ``rebase`` replaces the old log by the new one. Entries and versions that are in both are in
+memory only once.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from kv_app.core.log import HeldPositions
+from kv_app.core.log import EntryLog, HeldPositions
 from kv_app.core.membership import BaseRecord
 from kv_app.core.messages import Entry, RememberedWrite, Version
 from kv_app.replica.idempotency import IdempotencyIndex
@@ -41,7 +42,14 @@ class StagedLog:
         snapshot: The snapshot, if one was needed.
     """
 
-    def __init__(self, keep: int, idempotency_keys: int, storage: Storage | None) -> None:
+    def __init__(
+        self,
+        keep: int,
+        idempotency_keys: int,
+        storage: Storage | None,
+        old_log: EntryLog,
+        old_state: State,
+    ) -> None:
         self.keep = keep
         self.entries: dict[int, Entry] = {}
         self.held = HeldPositions(keep)
@@ -49,6 +57,7 @@ class StagedLog:
         self.snapshot: StagedSnapshot | None = None
         self._idempotency_keys = idempotency_keys
         self._storage = storage
+        self._old_log, self._old_state = old_log, old_state
 
     def has(self, entry: Entry) -> bool:
         """Returns whether this entry was received; another at its position does not count."""
@@ -86,7 +95,7 @@ class StagedLog:
         """Accepts entries in any order, even duplicates; returns none, as none is visible yet."""
         for entry in entries:
             if entry.seq > self.keep and self.held.add(entry.seq):
-                self.entries[entry.seq] = entry
+                self.entries[entry.seq] = _shared(entry, self._old_log.get(entry.seq))
         return ()
 
     def make_durable(self, entries: Sequence[Entry], done: Callable[[], None]) -> bool:
@@ -115,7 +124,7 @@ class StagedLog:
         """Installs a part of the snapshot."""
         snapshot = self.snapshot or self._create_snapshot()
         for key, version in versions.items():
-            snapshot.state.install(key, version)
+            snapshot.state.install(key, _shared(version, self._old_state.read(key)))
         if self._storage is not None:
             self._storage.stage(versions.items())
 
@@ -139,3 +148,8 @@ class StagedLog:
         for seq in [seq for seq in self.entries if seq <= position]:
             del self.entries[seq]
         self.note_stable(position)
+
+
+def _shared[Item](received: Item, old: Item | None) -> Item:
+    """Returns the old object if the received one is a copy of it, so that the copy is freed."""
+    return old if old is not None and old == received else received

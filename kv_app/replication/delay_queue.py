@@ -8,8 +8,7 @@ An entry's delay is counted from when the leader appended it.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from itertools import islice
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -80,9 +79,8 @@ class Outbox:
     def flush(self) -> None:
         """Sends entries while the follower reads; call it again when the channel is writable."""
         while self._records and not self._is_congested():
-            batch = list(islice(self._records, MAX_BATCH_ENTRIES))
-            for frame in encode_batches(batch, self._stable_seq(), self._wait_ns):
-                self.send(frame)
+            batch = next(_batches(self._records))
+            self.send(_frame_of(batch, self._stable_seq(), self._wait_ns))
             for _ in batch:
                 self._records.popleft()
 
@@ -103,19 +101,21 @@ def encode_batches(
         stable_seq: Everything at or below is committed.
         wait_ns: Returns how much of an entry's link delay is left; None if there are no delays.
     """
-    frames: list[bytes] = []
+    return [_frame_of(batch, stable_seq, wait_ns) for batch in _batches(records)]
+
+
+def _batches(records: Iterable[LogRecord]) -> Iterator[list[LogRecord]]:
     batch: list[LogRecord] = []
     batch_bytes = 0
     for record in records:
         size = len(record.encoded)
         if batch and (batch_bytes + size > MAX_BATCH_BYTES or len(batch) == MAX_BATCH_ENTRIES):
-            frames.append(_frame_of(batch, stable_seq, wait_ns))
+            yield batch
             batch, batch_bytes = [], 0
         batch.append(record)
         batch_bytes += size
     if batch:
-        frames.append(_frame_of(batch, stable_seq, wait_ns))
-    return frames
+        yield batch
 
 
 def _frame_of(

@@ -19,7 +19,6 @@ from kv_app.core.messages import (
     CLOSE_PROTOCOL,
     CLOSE_REFUSED,
     CLOSE_SILENT,
-    CLOSE_TOO_SLOW,
     DECODE_ERRORS,
     Ack,
     Base,
@@ -61,7 +60,7 @@ class Link(Reconnecting):
     Attributes:
         index: The follower's number, from 0; its bit in the quorum's masks.
         progress: Which entries the follower has.
-        parts: How many parts of the log or of a snapshot were sent to let the follower catch up.
+        parts: A number that grows while the follower receives what it had missed.
         ack_ns: The injected delay of each acknowledgment.
     """
 
@@ -90,6 +89,7 @@ class Link(Reconnecting):
         self._acks: Wire[Ack] = Wire(self._on_acks, owner.now_ns)
         # Set exactly while the follower is connected.
         self._catch_up: CatchUp | None = None
+        self._catching_up: asyncio.Task[None] | None = None
         # True if this channel's hello said that the cluster is still to be formed.
         self._was_forming = False
         # The newest leadership check that was sent on this channel.
@@ -136,13 +136,13 @@ class Link(Reconnecting):
             return
         outbox.push(records)
         # The follower may not yet have acknowledged a snapshot that it was sent.
-        if max(self.progress.held.contiguous, catch_up.last_snapshot_seq) + 1 < log.first_seq:
-            self._disconnect(
-                CLOSE_TOO_SLOW,
-                "the follower is too slow: it is missing entries that are no longer in the log",
-            )
+        next_seq = max(self.progress.held.contiguous, catch_up.last_snapshot_seq) + 1
+        if next_seq >= log.first_seq:
+            outbox.flush()
             return
-        outbox.flush()
+        # The channel stays open, because closing it would discard a snapshot that is in transit.
+        catch_up.fall_back(next_seq)
+        self._continue(catch_up)
 
     @property
     def waiting(self) -> int:
@@ -225,6 +225,10 @@ class Link(Reconnecting):
             raise ProtocolViolationError("an acknowledgment arrived before the welcome message")
         self.progress.acknowledged(ranges, self._owner.log.last_seq)
         if self.progress.is_learner:
+            base = self._owner.base
+            # On a slow link, the rest of the base is in transit long after its last part was sent.
+            if base is not None and self.progress.held.contiguous < base.position:
+                self.parts += 1
             self.offer_base()
         elif ranges:
             self._owner.on_acknowledged(self, ranges)
@@ -347,10 +351,8 @@ class Link(Reconnecting):
         channel = self._channel
         if channel is None:
             raise ChannelError("the channel was closed")
-        catching_up = self._begin(channel)
-        if catching_up is not None:
-            catching_up.add_done_callback(self._on_catch_up_done)
         try:
+            self._begin(channel)
             silence, heard_s = Silence(self._settings.heartbeat_timeout_s), channel.last_received_s
             while not channel.closed.done():
                 await asyncio.wait([channel.closed], timeout=silence.interval_s)
@@ -360,11 +362,11 @@ class Link(Reconnecting):
                 self._keep_alive(channel, silence)
             self._note(channel.closed.result())
         finally:
-            if catching_up is not None:
-                catching_up.cancel()
+            if self._catching_up is not None:
+                self._catching_up.cancel()
 
-    def _begin(self, channel: Channel) -> asyncio.Task[None] | None:
-        """Starts to replicate; returns the task of the catch-up if it takes more than one step."""
+    def _begin(self, channel: Channel) -> None:
+        """Starts to replicate."""
         owner, progress = self._owner, self.progress
         outbox = self._outbox = Outbox(
             progress.node_id or "",
@@ -388,7 +390,13 @@ class Link(Reconnecting):
         is_live = catch_up.send_next_part()
         # After the entries of the base, on the same channel.
         self.offer_base()
-        return None if is_live else asyncio.create_task(catch_up.run())
+        if not is_live:
+            self._continue(catch_up)
+
+    def _continue(self, catch_up: CatchUp) -> None:
+        """Sends the rest of what the follower is missing, in a task."""
+        self._catching_up = asyncio.create_task(catch_up.run())
+        self._catching_up.add_done_callback(self._on_catch_up_done)
 
     def _on_snapshot_sent(self) -> None:
         """Continues as with a follower that has just connected: now entries follow."""
@@ -422,8 +430,7 @@ class Link(Reconnecting):
                 CLOSE_SILENT,
                 f"the follower sent nothing for {self._settings.heartbeat_timeout_s:g} s",
             )
-        # A follower does not reply to the parts of a snapshot, so heartbeats are needed even while
-        # those are being sent.
+        # A follower does not reply to each part of a snapshot, so heartbeats are sent even then.
         elif now_s - min(self._last_sent_s, channel.last_received_s) > silence.interval_s / 2:
             self._send(_encode(Heartbeat(self._owner.log.last_seq, self._owner.stable_seq)))
 
@@ -476,6 +483,9 @@ class CatchUp(Protocol):
 
     def send_next_part(self) -> bool:
         """Queues the next part of the log; returns True if that was the last."""
+
+    def fall_back(self, next_seq: int) -> None:
+        """Stops being live, because the log has dropped the next entry that the follower needs."""
 
     async def run(self) -> None:
         """Sends what the follower is missing, no faster than it reads, until it is live."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from kv_app.core.bounds import shown
-from kv_app.core.calls import Answer, FetchSnapshot, Question
+from kv_app.core.calls import Answer, Fetch, FetchSnapshot, Question
 from kv_app.core.messages import DECODE_ERRORS
 from kv_app.core.peer_checks import check_answer
 from kv_app.errors import ProtocolViolationError
@@ -30,6 +30,8 @@ NODE_HEADER: Final = "Quorumeter-Node"
 LENGTH_BYTES: Final = 4
 # A longer response or snapshot message is rejected. An entry with the largest value fits.
 MAX_FRAME_BYTES: Final = 1 << 28
+# Fetched entries get one more second for this many bytes, so that a slow link can carry them.
+MIN_BYTES_PER_S: Final = 16 * 1024
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_answer: Final = msgspec.msgpack.Decoder(Answer).decode
@@ -52,6 +54,8 @@ class Peers(Protocol):
 
     async def call(self, url: str, question: Question, timeout_s: float) -> Answer:
         """Sends a request to a node; the complete response must arrive within the timeout.
+
+        The response to a ``Fetch`` has longer; see ``MIN_BYTES_PER_S``.
 
         Raises:
             PeerError: The node did not respond in time.
@@ -135,20 +139,23 @@ class HttpPeers:
         timeout_s: float,
         max_bytes: int,
     ) -> bytearray:
-        """Returns a complete response, which has to arrive within the timeout."""
+        """Returns a complete response, which has to arrive in time."""
         body = bytearray()
         # The first client needs imports, which must not count against the other node. uvloop reads
         # the clock again only in its next iteration.
         client = self._client(timeout_s)
         await asyncio.sleep(0)
+        deadline_s = asyncio.get_running_loop().time() + timeout_s
         try:
             async with (
                 # The client's own timeouts restart with each byte that arrives.
-                asyncio.timeout(timeout_s),
+                asyncio.timeout(timeout_s) as timeout,
                 self._answer(client, url, path, question) as response,
             ):
                 async for part in response.aiter_raw():
                     body += part
+                    if isinstance(question, Fetch):
+                        timeout.reschedule(deadline_s + len(body) / MIN_BYTES_PER_S)
                     if len(body) > max_bytes:
                         raise PeerAnswerTooLongError(
                             f"{url} sent a response larger than {max_bytes} bytes"

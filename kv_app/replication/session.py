@@ -49,7 +49,7 @@ logger = logging.getLogger("kv_app.roles.follower")
 HELLO_TIMEOUT_S = 5.0
 
 _decode = msgspec.msgpack.Decoder(LeaderMessage).decode
-_HEARTBEAT_ANSWER: Final = encode(Ack([]))
+_ALIVE: Final = Ack([])
 
 
 class OpenChannel(Protocol):
@@ -57,10 +57,12 @@ class OpenChannel(Protocol):
 
     Attributes:
         is_congested: The leader reads too slowly, and the send buffer is full.
+        last_received_s: The loop's time of the last bytes from the leader.
         closed: Done when the channel has ended, with the reason.
     """
 
     is_congested: bool
+    last_received_s: float
     closed: asyncio.Future[str]
 
     def send(self, payload: bytes) -> None:
@@ -152,6 +154,10 @@ class Session:
         self._channel: OpenChannel
         self._silence_s = silence_s
         self._silence = Silence(silence_s)
+        # The channel's ``last_received_s`` at the last check.
+        self._received_s = 0.0
+        # True if something has arrived or was handled since the last reply.
+        self._has_advanced = False
         self._loop = asyncio.get_running_loop()
         self._hello: Hello | None = None
         self._welcoming: asyncio.Task[None] | None = None
@@ -207,7 +213,7 @@ class Session:
 
     def on_message(self, payload: bytes) -> None:
         """Handles a message from the leader; a protocol violation closes the channel."""
-        self._silence.heard()
+        self._note_progress()
         try:
             self._on(self._read(payload))
         except DECODE_ERRORS as error:
@@ -267,7 +273,7 @@ class Session:
                 self._on_entries(message)
             case Heartbeat():
                 self._follower.note_stable(message.stable_seq)
-                self._channel.send(_HEARTBEAT_ANSWER)
+                self._reply(_ALIVE)
             case Confirm():
                 if self._follower.is_followed(self):
                     self._reply(Confirmed(message.round))
@@ -292,8 +298,9 @@ class Session:
         self._accepted = self._accept(hello)
         self._accepted.follow(self, hello)
         self._channel.trust()
-        self._watch()
+        self._received_s = self._channel.last_received_s
         self._welcoming = self._loop.create_task(self._welcome(self._accepted, hello))
+        self._watch()
 
     async def _welcome(self, follower: SessionOwner, hello: Hello) -> None:
         """Tells the leader what this node holds, once all of that is durable."""
@@ -398,6 +405,7 @@ class Session:
         self._pause_or_resume()
 
     def _reply(self, message: Welcome | Ack | CaughtUp | BaseHeld | Confirmed) -> None:
+        self._has_advanced = False
         self._channel.send(encode(message))
 
     # --- the end ------------------------------------------------------------------------------
@@ -433,12 +441,26 @@ class Session:
         self._channel.send(encode(refusal))
         self._channel.close(code, refusal.reason)
 
+    def _note_progress(self) -> None:
+        self._silence.heard()
+        self._has_advanced = True
+
     def _watch(self) -> None:
-        """Closes the channel if the leader has been silent too long, or checks again later."""
-        if self._waits_for_disk:
-            self._silence.heard()
+        """Closes the channel if the leader has been silent too long, or checks again later.
+
+        Neither end of a slow channel may take the other for dead. A single message can take longer
+        than the timeout to arrive, so each byte counts. The leader's heartbeats wait behind its
+        data, so a follower that makes progress answers without them.
+        """
         if self._channel.closed.done():
             return
+        if self._received_s != self._channel.last_received_s:
+            self._received_s = self._channel.last_received_s
+            self._note_progress()
+        if self._waits_for_disk:
+            self._silence.heard()
+        if self._has_advanced and self._welcoming is None:
+            self._reply(_ALIVE)
         if self._silence.check():
             reason = f"the leader sent nothing for {self._silence_s:g} s"
             self.close(CLOSE_SILENT, Refusal(reason, 0, ""))

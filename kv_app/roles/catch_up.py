@@ -9,7 +9,7 @@ versions that are newer than the first, and so on. Each is smaller than the one 
 log has everything that the follower is missing.
 
 The leader does not keep entries for a lagging follower, so such a follower never makes the log
-exceed its limits.
+exceed its limits. If it falls behind the log again, it gets another snapshot.
 """
 
 import logging
@@ -94,6 +94,12 @@ class CatchUp:
         self.is_live = last == log.last_seq
         self._outbox.flush()
         return self.is_live
+
+    def fall_back(self, next_seq: int) -> None:
+        """Stops being live, because the log has dropped the next entry that the follower needs."""
+        self.is_live, self.is_receiving_snapshot = False, True
+        self._next_seq = next_seq
+        self._outbox.clear()
 
     async def run(self) -> None:
         """Sends what the follower is missing, no faster than it reads, until it is live."""

@@ -292,9 +292,10 @@ class WritePath:
         last_seq = records[-1].entry.seq
         # Only committed entries: a new epoch may roll back the others, and a checkpoint cannot be
         # undone (rule 21).
-        commits.checkpoint_to = (self._epoch, self.tracker.stable_seq)
-        entries = [(record.entry.epoch, record.entry.seq, record.encoded) for record in records]
-        commits.add(entries, lambda: self._on_durable(last_seq))
+        commits.checkpoints.settled = (self._epoch, self.tracker.stable_seq)
+        entries = [record.entry for record in records]
+        encoded = [record.encoded for record in records]
+        commits.add(entries, encoded, lambda: self._on_durable(last_seq))
         commits.commit()
 
     # --- from the acknowledgments to the answer -----------------------------------------------

@@ -202,14 +202,17 @@ def environment_under(config: uvicorn.Config | None) -> dict[str, str]:
 
 
 def use_node_protocol(config: uvicorn.Config, settings: Settings) -> None:
-    """Makes uvicorn use ``NodeProtocol``, without a time limit for requests.
+    """Makes uvicorn use the node's protocols, without a time limit for requests.
 
     Uvicorn's own protocol loses the body of a request that offers HTTP/2, as Java and curl do.
+    Its WebSockets hide that a long message is arriving, so a slow leader would seem silent.
     """
     # Uvicorn loads the application twice, and chooses its protocol before the second time.
     if getattr(config, "http_protocol_class", None) is HttpToolsProtocol:
         guard = make_guard(replace(settings, request_read_timeout_s=math.inf))
         config.http_protocol_class = functools.partial(NodeProtocol, guard, None)  # type: ignore[assignment]
+        if config.ws_protocol_class is not None:
+            config.ws_protocol_class = functools.partial(ChannelProtocol, guard)  # type: ignore[assignment]
         name, value = _keep_alive(settings)
         config.encoded_headers.append((name.encode(), value.encode()))
 

@@ -47,6 +47,8 @@ if TYPE_CHECKING:
 MAX_KEYS: Final = 1024
 # It is also written once its entries have this total size, to bound its memory use.
 MAX_BYTES: Final = 1 << 20
+# Or this many operations, which a restarted node would have to apply again.
+MAX_OPERATIONS: Final = 16_384
 
 
 class Checkpoint:
@@ -54,18 +56,23 @@ class Checkpoint:
 
     Attributes:
         position: The position of the last entry; at first that of the previous checkpoint.
+        operations: How many operations its entries have.
     """
 
     def __init__(self, position: Position) -> None:
         self.position = position
-        self._size_bytes = 0
+        self.operations = self._size_bytes = 0
         self._versions: dict[str, Version] = {}
         self._remembered: list[RememberedWrite] = []
 
     @property
     def is_full(self) -> bool:
         """True if the checkpoint has to be written before it accepts more entries."""
-        return len(self._versions) >= MAX_KEYS or self._size_bytes >= MAX_BYTES
+        return (
+            len(self._versions) >= MAX_KEYS
+            or self._size_bytes >= MAX_BYTES
+            or self.operations >= MAX_OPERATIONS
+        )
 
     def take(self, entry: Entry, size_bytes: int) -> None:
         """Adds the versions and the idempotency key of the next entry.
@@ -76,6 +83,7 @@ class Checkpoint:
         """
         epoch, seq = self.position = entry.position
         self._size_bytes += size_bytes
+        self.operations += len(entry.changes) or 1
         match entry.operation:
             case Operation.PUT | Operation.DELETE | Operation.CONFIG:
                 self._versions[entry.key] = Version(entry.value, epoch, seq)
@@ -181,8 +189,8 @@ class Storage:
     def _scan(self, first: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         iterator = self._database.iter()
         iterator.seek(first)
-        while iterator.valid() and iterator.key() < end:
-            yield iterator.key(), iterator.value()
+        while iterator.valid() and (key := iterator.key()) < end:
+            yield key, iterator.value()
             iterator.next()
         # An iterator also ends at a damaged block. Only this call raises an error then: without it,
         # a node would start with a part of its log.
@@ -229,6 +237,21 @@ class Storage:
         self._write()
         self.sync()
 
+    def note_stable(self, stable: Position) -> None:
+        """Records with the next batch that everything up to a position is committed.
+
+        After a restart, a new epoch then has to merge only the entries above it.
+        """
+        if stable[1] > self.hard_state.stable[1]:
+            self._put_hard_state(replace(self.hard_state, stable=stable))
+
+    @property
+    def collected_seq(self) -> int:
+        """The last entry of the checkpoint that is being collected, or else of the previous one."""
+        checkpoint = self._checkpoint
+        _, seq = checkpoint.position if checkpoint is not None else self.hard_state.checkpointed
+        return seq
+
     def checkpoint(self, upto: Position, stable: Position, entries: int) -> int:
         """Turns the oldest entries into versions, one step at a time.
 
@@ -260,7 +283,7 @@ class Storage:
 
     def _take_oldest(self, checkpoint: Checkpoint, upto: Position, entries: int) -> bool:
         """Adds the log's next entries to a checkpoint; returns True if there are no more."""
-        operations = 0
+        last_operation = checkpoint.operations + CHECKPOINT_STEP
         oldest = self._scan(log_key_after(checkpoint.position[1]), log_key_after(upto[1]))
         for taken, (_, value) in enumerate(oldest, 1):
             entry = decode_entry(value)
@@ -269,8 +292,7 @@ class Storage:
             ):  # a hole, whose entry is still to be written
                 break
             checkpoint.take(entry, len(value))
-            operations += max(1, len(entry.changes))
-            if taken >= entries or operations >= CHECKPOINT_STEP or checkpoint.is_full:
+            if taken >= entries or checkpoint.operations >= last_operation or checkpoint.is_full:
                 return False
         return True
 

@@ -17,17 +17,16 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import Final
 
-from kv_app.core.membership import NO_POSITION, Position
+from kv_app.core.log import estimated_bytes
+from kv_app.core.messages import Entry
 from kv_app.errors import StorageError
 from kv_app.histogram import SIZE_BOUNDS, TIME_BOUNDS_NS, Histogram
+from kv_app.storage.checkpoints import Checkpoints
 from kv_app.storage.database import Storage
 
 # A commit of at most this many entries is synced in the loop, if the last sync was this fast.
 INLINE_ENTRIES: Final = 8
 INLINE_SYNC_NS: Final = 1_000_000
-# While at least this many entries may be checkpointed, each commit checkpoints twice as many as it
-# adds. So the log on the disk gets shorter, however fast writes arrive.
-CHECKPOINT_EVERY: Final = 4096
 
 EncodedEntry = tuple[int, int, bytes]
 Done = Callable[[], None]
@@ -37,16 +36,14 @@ class GroupCommit:
     """Writes entries to disk and syncs many at once.
 
     Attributes:
-        checkpoint_to: The last entry that may be checkpointed: the node holds all entries up to
-            there, and they are committed. The leader or follower sets it.
+        checkpoints: Shortens the log on disk after each commit.
         unsynced_bytes: Size of the entries that are not durable yet.
         sync_times_ns: How long syncs took.
         sync_entries: How many entries each sync made durable.
 
     Args:
         storage: The database to which entries go.
-        oldest_remembered: Returns the position below which idempotency keys are forgotten, and may
-            be deleted on the disk; None if all are remembered.
+        checkpoints: As above.
         on_failure: Called if the disk fails; must exit the process.
         executor: Where large commits are synced; defaults to a dedicated thread.
     """
@@ -54,16 +51,15 @@ class GroupCommit:
     def __init__(
         self,
         storage: Storage,
-        oldest_remembered: Callable[[], Position | None],
+        checkpoints: Checkpoints,
         on_failure: Callable[[StorageError], None],
         executor: Executor | None = None,
     ) -> None:
         self.storage = storage
-        self.checkpoint_to: Position = NO_POSITION
+        self.checkpoints = checkpoints
         self.unsynced_bytes = 0
         self.sync_times_ns = Histogram(TIME_BOUNDS_NS)
         self.sync_entries = Histogram(SIZE_BOUNDS)
-        self._oldest_remembered = oldest_remembered
         self._on_failure = on_failure
         self._loop = asyncio.get_running_loop()
         self._thread = executor or ThreadPoolExecutor(1, thread_name_prefix="sync")
@@ -74,8 +70,7 @@ class GroupCommit:
         self._entries: list[EncodedEntry] = []
         self._waiting: list[Done] = []
         self._is_due = False
-        self._to_checkpoint = 0
-        self._checkpointing: asyncio.Handle | None = None
+        self._added_bytes = 0
 
     def slow_down(self, delay_s: float) -> None:
         """Delays each subsequent sync, as a slow disk would (fault injection).
@@ -86,10 +81,12 @@ class GroupCommit:
         self._changed.set()
         self._changed = threading.Event()
 
-    def add(self, entries: Sequence[EncodedEntry], done: Done) -> None:
+    def add(self, entries: Sequence[Entry], encoded: Sequence[bytes], done: Done) -> None:
         """Queues entries, and calls ``done`` when they and all earlier ones are durable."""
-        self._entries += entries
-        self.unsynced_bytes += _size_bytes(entries)
+        pairs = zip(entries, encoded, strict=True)
+        self._entries += [(entry.epoch, entry.seq, data) for entry, data in pairs]
+        self.unsynced_bytes += sum(map(len, encoded))
+        self._added_bytes += sum(map(estimated_bytes, entries))
         self._waiting.append(done)
         if not self._is_due and self._syncing is None:
             self._is_due = True
@@ -103,6 +100,7 @@ class GroupCommit:
         entries, self._entries = self._entries, []
         waiting, self._waiting = self._waiting, []
         try:
+            self.storage.note_stable(self.checkpoints.settled)
             self.storage.append(entries)
             is_quick = self._sync_ns <= INLINE_SYNC_NS and not self._delay_s
             if is_quick and len(entries) <= INLINE_ENTRIES:
@@ -120,21 +118,25 @@ class GroupCommit:
                 await asyncio.wait([asyncio.wrap_future(self._syncing)])
                 await asyncio.sleep(0)  # lets ``finish`` run, which is queued in the loop
 
-    def drop(self) -> None:
-        """Forgets the entries that are not written yet: the log is about to be replaced.
+    @property
+    def has_unwritten(self) -> bool:
+        """True if ``drop`` would forget entries."""
+        return bool(self._entries)
+
+    def drop(self, above: int = 0) -> None:
+        """Forgets the unwritten entries: the log above a position is about to be replaced.
 
         Their ``done`` is never called.
         """
         self._entries, self._waiting = [], []
-        self.unsynced_bytes = 0
-        self.checkpoint_to = NO_POSITION
-        self._end_checkpointing()
+        self.unsynced_bytes = self._added_bytes = 0
+        self.checkpoints.drop(above)
 
     async def close(self) -> None:
         """Commits all added entries, and shuts down."""
         self.slow_down(0)
         await self.flush()
-        self._end_checkpointing()
+        self.checkpoints.stop()
         self._thread.shutdown()
 
     def _sync(self) -> int:
@@ -165,40 +167,8 @@ class GroupCommit:
         # Only after the sync: these callbacks send acknowledgments and commit writes.
         for done in waiting:
             done()
-        self._checkpoint(len(entries))
-
-    def _checkpoint(self, committed: int) -> None:
-        """Checkpoints old entries if there are many, in steps between which requests are served."""
-        checkpointed = self.storage.hard_state.checkpointed
-        if self.checkpoint_to[1] - checkpointed[1] >= CHECKPOINT_EVERY:
-            self._to_checkpoint += 2 * committed
-            if self._checkpointing is None:
-                self._checkpoint_step()
-
-    def _checkpoint_step(self) -> None:
-        self._checkpointing = None
-        before = self.storage.hard_state.checkpointed
-        try:
-            collected = self.storage.checkpoint(
-                self.checkpoint_to, self.checkpoint_to, self._to_checkpoint
-            )
-            # Old idempotency keys are deleted only after a checkpoint, which alone adds new ones.
-            # Each deletion is one more range that RocksDB has to check whenever it reads.
-            is_moved = self.storage.hard_state.checkpointed != before
-            if is_moved and (oldest := self._oldest_remembered()) is not None:
-                self.storage.forget_remembered(oldest)
-        except StorageError as error:
-            self._on_failure(error)
-            return
-        self._to_checkpoint = max(0, self._to_checkpoint - collected) if collected else 0
-        if self._to_checkpoint:
-            self._checkpointing = self._loop.call_soon(self._checkpoint_step)
-
-    def _end_checkpointing(self) -> None:
-        self._to_checkpoint = 0
-        if self._checkpointing is not None:
-            self._checkpointing.cancel()
-            self._checkpointing = None
+        added_bytes, self._added_bytes = self._added_bytes, 0
+        self.checkpoints.on_commit(len(entries), added_bytes)
 
 
 def _size_bytes(entries: Sequence[EncodedEntry]) -> int:

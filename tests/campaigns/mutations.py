@@ -98,8 +98,8 @@ MUTATIONS = (
     Mutation(
         "what is not committed yet is checkpointed away",
         "kv_app/roles/write_path.py",
-        "commits.checkpoint_to = (self._epoch, self.tracker.stable_seq)",
-        "commits.checkpoint_to = (self._epoch, last_seq)",
+        "commits.checkpoints.settled = (self._epoch, self.tracker.stable_seq)",
+        "commits.checkpoints.settled = (self._epoch, last_seq)",
         LEADER_DISK,
     ),
     Mutation(
@@ -203,8 +203,9 @@ MUTATIONS = (
     Mutation(
         "a base is saved before its log is switched",
         "kv_app/replica/rebase.py",
-        "        replica.group_commit.drop()\n",
-        "        replica.save(base=record, promise=promise)\n        replica.group_commit.drop()\n",
+        "        replica.group_commit.drop(staged.keep)\n",
+        "        replica.save(base=record, promise=promise)\n"
+        "        replica.group_commit.drop(staged.keep)\n",
         SWITCH,
     ),
     Mutation(
@@ -217,8 +218,8 @@ MUTATIONS = (
     Mutation(
         "a follower checkpoints what is not settled",
         "kv_app/replica/replica.py",
-        "            self.group_commit.checkpoint_to = (self.promised, settled)\n",
-        "            self.group_commit.checkpoint_to = (self.promised, self.held.contiguous)\n",
+        "checkpoints.settled = (self.promised, settled)",
+        "checkpoints.settled = (self.promised, self.held.contiguous)",
         FOLLOWER_DISK,
     ),
     Mutation(
@@ -245,8 +246,8 @@ MUTATIONS = (
     Mutation(
         "a node that answers drop by drop holds up a promotion",
         "kv_app/replication/peers.py",
-        "                asyncio.timeout(timeout_s),\n",
-        "                asyncio.timeout(None),\n",
+        "asyncio.timeout(timeout_s) as timeout",
+        "asyncio.timeout(None) as timeout",
         PEERS,
     ),
     Mutation(

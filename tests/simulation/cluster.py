@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, cast
 from unittest.mock import patch
 
+from kv_app.core.log import ENTRY_BYTES
 from kv_app.core.membership import HardState, Promise, Role
 from kv_app.core.messages import Change, Entry, Operation
 from kv_app.errors import (
@@ -31,7 +32,7 @@ from kv_app.roles.node import Node
 from kv_app.roles.opening import FIRST_EPOCH, Opening
 from kv_app.roles.write_path import WritePath
 from kv_app.settings import Settings
-from kv_app.storage import database, group_commit, quarantine
+from kv_app.storage import checkpoints, database, group_commit, quarantine
 from tests.simulation.disk import Disk, SlowSyncs, mount
 from tests.simulation.history import (
     COLD_KEYS,
@@ -52,6 +53,9 @@ HEAL_S = 60.0
 DEEP_CHECK_EVERY = 8
 # The number of recent writes that are candidates for a retry.
 RETRIED = 20
+# A large value exceeds the margin of the log on disk. A slow link needs half a second for it.
+LARGE_CHARS = 5 * ENTRY_BYTES
+SLOW_BYTES_PER_S = 2 * LARGE_CHARS
 
 
 # Object, attribute, and its replacement during a run.
@@ -274,7 +278,7 @@ class Cluster:
                 (os, "fsync", lambda _: None),
                 (delay_queue, "make_timer", VirtualTimer),
                 (group_commit, "INLINE_SYNC_NS", -1),
-                (group_commit, "CHECKPOINT_EVERY", 4),
+                (checkpoints, "MARGIN_BYTES", 4 * ENTRY_BYTES),
                 (database, "MAX_KEYS", 2),
                 (state, "BUCKETS", 4),
                 (snapshot, "BUCKETS", 4),
@@ -518,7 +522,8 @@ class Cluster:
         some = COLD_KEYS if is_cold else HOT_KEYS
         deleted = 0.6 if is_cold else 0.3
         keys = self.random.sample(some, self.random.choice([1, 1, 1, 2]))
-        values = [None if self.random.random() < deleted else f"v{self._count}" for _ in keys]
+        value = f"v{self._count}".ljust(LARGE_CHARS if self.random.random() < 0.03 else 0)
+        values = [None if self.random.random() < deleted else value for _ in keys]
         if len(keys) > 1:
             return Operation.BATCH, "", None, name, tuple(map(Change, keys, values, strict=True))
         kind = Operation.DELETE if values[0] is None else Operation.PUT
@@ -657,8 +662,10 @@ class Cluster:
         self.network.break_some()
 
     def slow_down(self) -> None:
-        """Delays the calls from one node to another, or makes a follower stop reading."""
-        if self.random.random() < 0.5:
+        """Delays the calls from one node to another, or a follower's reading of its channel."""
+        if self.random.random() < 0.2:
+            self.network.bytes_per_s[self.random.choice(self.hosts).url] = SLOW_BYTES_PER_S
+        elif self.random.random() < 0.5:
             source, other = self.random.choices([host.url for host in self.hosts], k=2)
             self.network.slow_s[source, other] = self.random.expovariate(1.0)
         else:
@@ -701,6 +708,7 @@ class Cluster:
         self.mend()
         self.network.loss = 0.0
         self.network.slow_s.clear()
+        self.network.bytes_per_s.clear()
         for host in self.hosts:
             if host.node is None:
                 host.start()

@@ -32,6 +32,8 @@ from tests.kv_app.support.follower_end import FollowerEnd
 _encode = msgspec.msgpack.Encoder().encode
 _decode_question = msgspec.msgpack.Decoder(Question).decode
 _decode_answer = msgspec.msgpack.Decoder(Answer).decode
+# On a slow link, a part of a message arrives at this interval.
+PART_S = 0.1
 # Invalid messages from a leader: no such epoch, position, base or snapshot can exist.
 _NOWHERE = Entry(0, 0, 1, "a", "a lie", None)
 _FAR = 1 << 60
@@ -87,6 +89,7 @@ class Network:
         loss: The fraction of calls whose request or response is lost.
         closed: The URLs that accept calls but no channels.
         slow_s: The added latency of a call from one URL to another.
+        bytes_per_s: The bandwidth of the channels to a URL, if it is limited.
         window: How many messages may be in flight to a follower before its channel is congested. A
             small window makes snapshots slow.
     """
@@ -99,6 +102,7 @@ class Network:
         self.window = window
         self.closed: set[str] = set()
         self.slow_s: dict[tuple[str, str], float] = {}
+        self.bytes_per_s: dict[str, float] = {}
         self.channels: list[Channel] = []
         self._random = random
 
@@ -226,8 +230,20 @@ class Channel:
     def _carry(self, source: str, target: str, take: Any, message: Any) -> None:
         """Delivers a message in order, after a delay."""
         at_s = max(self._loop.time() + self._network.delay_s(), self._last_s[source] + 1e-6)
+        if take == self._take and target in self._network.bytes_per_s:
+            at_s = self._trickle(at_s, len(message) / self._network.bytes_per_s[target])
         self._last_s[source] = at_s
         self._loop.call_at(at_s, self._arrive, source, target, take, message, at_s)
+
+    def _trickle(self, start_s: float, duration_s: float) -> float:
+        """Lets the bytes of a message reach the follower; returns when the last one does."""
+        for part in range(int(duration_s / PART_S)):
+            self._loop.call_at(start_s + part * PART_S, self._receive_part)
+        return start_s + duration_s
+
+    def _receive_part(self) -> None:
+        if not self.is_over and (self.source, self.target) not in self._network.blocked:
+            self._follower.last_received_s = self._loop.time()
 
     def _arrive(self, source: str, target: str, take: Any, message: Any, sent_s: float) -> None:
         if self.is_over and take == self._take:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kv_app.core.log import ENTRY_BYTES, EntryLog
 from kv_app.core.membership import Member, Promise, Role
 from kv_app.core.messages import Base, Change, Operation, Version, Welcome
 from kv_app.errors import NotAttemptedError, StorageError
@@ -14,7 +15,7 @@ from kv_app.replica.recovery import open_storage, recover
 from kv_app.replication import delay_queue
 from kv_app.roles.node import Node
 from kv_app.settings import Settings
-from kv_app.storage import group_commit
+from kv_app.storage import checkpoints
 from tests.kv_app.support.disks import append, opened
 from tests.kv_app.support.fake_leader import (
     Channel,
@@ -82,6 +83,34 @@ def test_idempotency_keys_are_recovered_up_to_their_number_the_newest_ones(folde
             "i5",
             "i6",
         ]
+
+
+def test_settled_entries_are_recovered_within_the_limits_of_the_log(folder):
+    """Only the entries after them stay in memory in any case, and can be rolled back."""
+    with opened(folder) as storage:
+        storage.note_stable((1, 98))
+        append(storage, *(put(seq, f"{seq}".ljust(1000), key="k") for seq in range(1, 101)))
+        recovered = recover(storage, 10, EntryLog(1000, 5000))
+    assert [entry.seq for entry in recovered.log.above(0)] == [96, 97, 98, 99, 100]
+    assert recovered.state.read("k").seq == 100
+    recovered.state.revert_uncommitted()
+    assert recovered.state.read("k").seq == 98
+
+
+async def test_log_on_disk_stays_short_although_each_process_writes_little(folder, monkeypatch):
+    """The entries that a node finds count toward the margin."""
+    monkeypatch.setattr(checkpoints, "MARGIN_BYTES", 10 * ENTRY_BYTES)
+    monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
+    for _ in range(12):
+        node = Node(Settings(data_dir=folder))
+        node.start()
+        await until(lambda node=node: node.leader and node.leader.is_open)
+        writes = node.require_leader().writes
+        for _ in range(3):
+            await writes.wait_committed(writes.append(Operation.PUT, "k", "v", None))
+        await node.stop()
+    with opened(folder, Role.LEADER, "node") as storage:
+        assert 5 < len(list(storage.entries())) < 15
 
 
 # --- followers --------------------------------------------------------------------------------
@@ -299,7 +328,8 @@ async def test_leader_alone_goes_on_in_a_new_epoch_at_every_start(folder):
 
 async def test_idempotency_keys_outlive_a_restart_a_fold_and_a_snapshot(make_cluster, monkeypatch):
     """Whoever holds the data knows of every remembered write, wherever it got it from."""
-    monkeypatch.setattr(group_commit, "CHECKPOINT_EVERY", 4)
+    monkeypatch.setattr(checkpoints, "MARGIN_BYTES", 4 * ENTRY_BYTES)
+    monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 2)
     cluster = make_cluster(2, write_quorum=1, log_entries=8)
     leader = cluster.start()
     await cluster.all_count()

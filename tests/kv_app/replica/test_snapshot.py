@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kv_app.core.log import ENTRY_BYTES
 from kv_app.core.messages import (
     CLOSE_PROTOCOL,
     CaughtUp,
@@ -26,7 +27,7 @@ from kv_app.errors import ProtocolViolationError
 from kv_app.replica import snapshot
 from kv_app.replica.snapshot import SnapshotReader
 from kv_app.replica.state import BUCKETS, State, bucket_of
-from kv_app.storage import database, group_commit
+from kv_app.storage import checkpoints, database
 from tests.kv_app.support.disks import memory_folder
 from tests.kv_app.support.fake_leader import (
     entries,
@@ -432,7 +433,7 @@ async def test_snapshot_beside_writes_and_deletions_leaves_equal_replicas_that_s
     make_cluster, monkeypatch
 ):
     """Keys come, change and go while it is sent; the disk holds what the memory does."""
-    monkeypatch.setattr(group_commit, "CHECKPOINT_EVERY", 4)
+    monkeypatch.setattr(checkpoints, "MARGIN_BYTES", 4 * ENTRY_BYTES)
     monkeypatch.setattr(database, "MAX_KEYS", 1)
     cluster = make_cluster(2, write_quorum=1)
     leader = cluster.start()

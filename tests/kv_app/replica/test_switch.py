@@ -82,6 +82,20 @@ def entries_of_epoch_2(replica):
     return staged, (2, [(1, 1), (2, 2)], {"k1": "old", "k2": "new"})
 
 
+def longer_log_of_epoch_2(replica):
+    """Stages a base that has all of the replica's entries, and one more."""
+    staged = replica.stage(replica.settled_seq)
+    staged.take([*map(replace, replica.log.above(1)), put(4, "new", epoch=2)])
+    return staged, (2, [*OLD[1], (2, 4)], OLD[2] | {"k4": "new"})
+
+
+def shorter_log_of_epoch_2(replica):
+    """Stages a base that lacks only the replica's last entry."""
+    staged = replica.stage(replica.settled_seq)
+    staged.take([replica.log.get(2)])
+    return staged, (2, OLD[1][:2], {"k1": "old", "k2": "old"})
+
+
 def whole_of_epoch_2(replica):
     """Stages a base that replaces everything."""
     staged = replica.stage(0)
@@ -111,7 +125,9 @@ def leftovers(disk):
         yield dict(contents.values)
 
 
-@pytest.mark.parametrize("stage", [entries_of_epoch_2, whole_of_epoch_2])
+@pytest.mark.parametrize(
+    "stage", [entries_of_epoch_2, longer_log_of_epoch_2, shorter_log_of_epoch_2, whole_of_epoch_2]
+)
 async def test_power_cut_at_any_step_leaves_the_old_log_or_the_new_base_whole(stage):
     """Entries under a base that they are not of would be merged as what they are not."""
     seen: list[Found] = []
@@ -153,6 +169,37 @@ async def test_idempotency_keys_of_what_a_base_began_without_are_forgotten(stage
         assert replica.idempotency.find(dropped) is None
     remembered = replica.idempotency.find("i1")
     assert (remembered is not None) is ((1, 1) in new[1])
+
+
+async def test_entries_that_both_logs_have_are_neither_copied_nor_written_again(monkeypatch):
+    """A restart would otherwise need several times the memory of the unsettled entries."""
+    replica = voter_of_epoch_1(Disk())
+    staged, new = longer_log_of_epoch_2(replica)
+    assert staged.entries[2] is replica.log.get(2)
+    written = []
+    monkeypatch.setattr(replica.storage, "append", written.extend)
+    rebase(replica, staged, base(2, 4), Promise(2, "leader", "second"), 1)
+    assert [seq for _, seq, _ in written] == [4]
+    assert replica.state.values() == new[2]
+    replica.state.revert_uncommitted()
+    assert replica.state.values() == {"k1": "old"}
+
+
+async def test_entry_that_still_waited_for_the_disk_is_written_with_the_base():
+    disk = Disk()
+    replica = voter_of_epoch_1(disk)
+    replica.make_durable(replica.take([put(4)]), lambda: None)
+    staged = replica.stage(1)
+    staged.take(replica.log.above(1))
+    rebase(replica, staged, base(2, 4), Promise(2, "leader", "second"), 1)
+    assert found_on(disk.durable.values)[1] == [(1, 1), (1, 2), (1, 3), (1, 4)]
+
+
+def test_snapshot_shares_the_versions_that_the_replica_has():
+    replica = in_memory(2, put(1), put(2))
+    staged = snapshot(replica, 3, k1=Version("v", 1, 1), k2=Version("new", 1, 3))
+    assert staged.snapshot.state.read("k1") is replica.state.read("k1")
+    assert staged.snapshot.state.read("k2") == Version("new", 1, 3)
 
 
 # --- what is dropped ----------------------------------------------------------------------------

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from kv_app.core.delays import DelayModel, LinkDelay
-from kv_app.core.messages import CLOSE_TOO_SLOW, Delayed, Lost
+from kv_app.core.messages import Delayed, Lost, SnapshotBegin, SnapshotEnd
 from kv_app.replication.timer import LoopTimer
 from tests.kv_app.support.fakes import Clock, FakeNetwork, until
 from tests.kv_app.support.writes import put, put_all
@@ -124,15 +124,23 @@ async def test_follower_that_was_just_sent_the_state_is_not_too_slow(make_networ
     await leader.stop()
 
 
-async def test_follower_for_which_more_waits_than_the_log_holds_is_dropped(make_network):
-    """Memory is bounded whatever a follower does: it comes back and gets the state."""
+async def test_follower_for_which_more_waits_than_the_log_holds_gets_a_snapshot(make_network):
+    """Memory is bounded whatever a follower does, and nothing that is in transit is lost."""
     network = make_network(1)
     leader = await network.start_leader(write_quorum=0, log_entries=3)
-    client = network[1].client
+    client, link = network[1].client, leader.links[0]
     client.is_congested = True
-    for seq in range(1, 5):
+    for seq in range(1, 10):
         put_all(leader, seq, seq)
         await asyncio.sleep(0)
-    await until(lambda: client.close_code == CLOSE_TOO_SLOW)
-    await until(lambda: network[1].client is not client)
+    await until(lambda: link.is_receiving_snapshot)
+    assert (link.waiting, link.counts) == (0, False)
+    client.is_congested = False
+    link.on_writable()
+    await until(lambda: link.counts)
+    kinds = [type(frame) for frame in client.frames]
+    assert kinds.count(SnapshotBegin) == kinds.count(SnapshotEnd) >= 1
+    put_all(leader, 10, 10)
+    await until(lambda: 10 in client.seqs)
+    assert client.close_code is None
     await leader.stop()

@@ -9,12 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kv_app.core.bounds import MAX_SEQ
-from kv_app.core.calls import FetchSnapshot, Probe, Probed, Rejected, Seal
+from kv_app.core.calls import Fetch, Fetched, FetchSnapshot, Probe, Probed, Rejected, Seal
 from kv_app.core.membership import Promise, Role
+from kv_app.core.messages import SeqRange, encode
 from kv_app.replication import peers
 from kv_app.replication.peers import HttpPeers, PeerError, framed
 from kv_app.server.app import create_app
 from kv_app.settings import Settings
+from tests.kv_app.support.fake_leader import put
 from tests.kv_app.support.fake_peers import PeersOver
 from tests.kv_app.support.nodes import error_of, serving, started
 
@@ -109,6 +111,21 @@ async def test_node_that_answers_drop_by_drop_is_waited_for_no_longer_than_one_t
     """A promotion waits for every node that it calls, so no node may block it forever."""
     with pytest.raises(PeerError, match=f"^{URL} did not respond within 0.01 s$"):
         await answering(Dripping()).call(URL, Probe(), 0.01)
+
+
+async def test_entries_get_the_time_that_a_slow_link_needs_for_them():
+    """A node that lacks them could otherwise never be promoted."""
+    fetched = Fetched([put(1, "x" * 40 * peers.MIN_BYTES_PER_S)])
+
+    class Slow(httpx.AsyncByteStream):
+        async def __aiter__(self):
+            body = encode(fetched)
+            yield body[:-1]
+            await asyncio.sleep(0.4)
+            yield body[-1:]
+
+    question = Fetch(Promise(2, "n"), "life", [SeqRange(1, 1)])
+    assert await answering(Slow()).call(URL, question, 0.3) == fetched
 
 
 async def test_answer_without_an_end_takes_no_more_memory_than_the_longest_that_is_allowed(

@@ -117,6 +117,15 @@ def test_congested_follower_is_sent_nothing_until_it_reads_again():
     assert len(follower.outbox) == 0
 
 
+def test_large_entries_are_sent_only_until_the_channel_is_congested():
+    """Otherwise the whole log would be copied into the channel's buffer."""
+    frames = []
+    outbox = Outbox("f1", frames.append, lambda: len(frames) >= 2, lambda: 0, lambda _: 0)
+    outbox.push(make_record(seq, "x" * MAX_BATCH_BYTES) for seq in range(1, 6))
+    outbox.flush()
+    assert (len(frames), len(outbox)) == (2, 3)
+
+
 def test_entries_leave_at_once_with_what_is_left_of_their_delays():
     """The commit position goes with them; without any delay the message is a plain batch."""
     follower = Follower(lambda record: 5 if record.entry.seq == 2 else 0)

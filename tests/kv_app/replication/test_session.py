@@ -148,6 +148,7 @@ async def test_follower_that_waits_for_its_disk_does_not_take_its_leader_for_sil
         await until(lambda: follower.is_behind)
         await asyncio.sleep(0.75)  # several time-outs
         assert channel.close_code is None
+        assert await channel.heard() == Ack([])  # once, for the entry that it has applied
         syncs.release()
         assert await channel.heard() == Ack([SeqRange(1, 1)])
         assert await channel.heard() == Ack([])

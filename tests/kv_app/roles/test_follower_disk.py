@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kv_app.core.log import ENTRY_BYTES
 from kv_app.core.messages import (
     CLOSE_NORMAL,
     CLOSE_REPLACED,
@@ -171,7 +172,8 @@ def test_stop_makes_durable_all_that_was_taken(folder):
 @pytest.mark.parametrize("late", [(3, 4, 5, 6), (2,)], ids=["the newest", "one before them"])
 async def test_entries_that_wait_for_the_disk_are_not_taken_for_folded(late, folder, monkeypatch):
     """They are stable, and in memory alone: a checkpoint that runs meanwhile stops below them."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 2)
+    monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
     with opened(folder, node_id="f1") as storage:
         syncs = Syncs(storage, monkeypatch)
         follower = make_follower(storage)
@@ -193,7 +195,7 @@ async def test_entries_that_wait_for_the_disk_are_not_taken_for_folded(late, fol
 
 async def test_followers_entries_are_folded_up_to_what_is_settled(storage, monkeypatch):
     """What is not known to be committed may have to be taken back, and what is above a hole too."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 1)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     follower = make_follower(storage)
     channel = Channel(follower)
@@ -232,7 +234,8 @@ async def test_snapshot_is_acknowledged_after_its_sync(storage, monkeypatch):
 
 async def test_snapshot_stays_newer_than_the_entries_that_it_replaces(folder, monkeypatch):
     """While it comes in, what was there before must not be checkpointed over it."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 2)
+    monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage)
         channel = await following(follower)
@@ -256,7 +259,7 @@ async def test_key_that_a_snapshot_has_no_more_does_not_come_back_with_a_restart
     folder, monkeypatch
 ):
     """It goes from the versions on disk too; what an entry above the snapshot has put stays."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 2)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage)
@@ -277,7 +280,7 @@ async def test_key_that_a_snapshot_has_no_more_does_not_come_back_with_a_restart
 
 async def test_restart_remembers_a_deletion_until_it_is_folded(folder, monkeypatch):
     """Else a snapshot that has the key no more would leave it on the disk, to come back."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 2)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     settings: dict[str, Any] = {"log_entries": 1}
     with opened(folder, node_id="f1") as storage:
@@ -285,7 +288,7 @@ async def test_restart_remembers_a_deletion_until_it_is_folded(folder, monkeypat
         await channel.ask(entries(put(1, key="a"), put(2, key="b"), stable_seq=2))
         append(storage)  # with what waits for the next batch
         assert [key for key, _ in storage.versions()] == ["a", "b"]
-        monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 1000)
+        monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1 << 20)
         gone = Entry(1, 3, int(Operation.DELETE), "a", None, None)
         await channel.ask(entries(gone, *(put(seq) for seq in range(4, 9)), stable_seq=8))
         storage.save(replace(storage.hard_state, stable=(1, 8)))
@@ -310,7 +313,7 @@ async def test_key_that_was_deleted_long_before_a_snapshot_does_not_come_back_wi
     folder, monkeypatch
 ):
     """Its deletion is forgotten in memory, and the disk must not know its value any more."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 8)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 8 * ENTRY_BYTES)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage, log_entries=2)
@@ -335,7 +338,8 @@ async def test_key_that_a_snapshot_has_no_more_goes_from_beneath_an_uncommitted_
     folder, monkeypatch
 ):
     """Otherwise, once that write is rolled back, a restart would restore the deleted value."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 1)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
+    monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage)
         channel = await following(follower)
@@ -359,7 +363,7 @@ async def test_last_idempotency_keys_are_the_same_after_entries_out_of_order_a_f
     folder, monkeypatch
 ):
     """What the disk forgets follows positions, as what is remembered does, not arrival."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 1)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 1)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage, idempotency_keys=3)

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from kv_app.core.log import ENTRY_BYTES
 from kv_app.core.membership import Role
 from kv_app.core.messages import Operation, Version
 from kv_app.errors import OutcomeUnknownError, StorageError
@@ -219,7 +220,7 @@ def test_stop_makes_durable_all_that_was_appended(make_network, folder):
 
 async def test_leaders_entries_are_folded_up_to_what_is_stable(make_network, storage, monkeypatch):
     """What may still fail to commit stays in the log, whatever comes after it."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 4)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 4 * ENTRY_BYTES)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     network = make_network(1)
     leader = await network.start_leader(storage, write_quorum=1)
@@ -239,7 +240,7 @@ async def test_deletions_are_forgotten_once_neither_log_nor_disk_has_what_they_d
     make_network, storage, monkeypatch
 ):
     """They would take memory for ever; and too early, a restart would bring the keys back."""
-    monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 4)
+    monkeypatch.setattr("kv_app.storage.checkpoints.MARGIN_BYTES", 4 * ENTRY_BYTES)
     monkeypatch.setattr("kv_app.storage.database.MAX_KEYS", 1)
     network = make_network(1)
     leader = await network.start_leader(storage, write_quorum=1, log_entries=8)

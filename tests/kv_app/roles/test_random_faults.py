@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from kv_app.core.log import HeldPositions
+from kv_app.core.log import ENTRY_BYTES, HeldPositions
 from kv_app.core.messages import Change, Operation
 from kv_app.errors import NotAttemptedError, OutcomeUnknownError, TooManyInFlightError
 from kv_app.replication import delay_queue
-from kv_app.storage import database, group_commit
+from kv_app.storage import checkpoints, database, group_commit
 from tests.kv_app.support.fakes import until
 from tests.kv_app.support.wired import Wired
 
@@ -155,7 +155,7 @@ async def test_what_was_acknowledged_is_on_every_replica_whatever_happened_to_th
 
     The disks hold what the memories do: everything is compared again after one more start.
     """
-    monkeypatch.setattr(group_commit, "CHECKPOINT_EVERY", 4)
+    monkeypatch.setattr(checkpoints, "MARGIN_BYTES", 4 * ENTRY_BYTES)
     monkeypatch.setattr(database, "MAX_KEYS", 2)
     monkeypatch.setattr(delay_queue, "MAX_BATCH_ENTRIES", 5)
     monkeypatch.setattr(group_commit, "INLINE_SYNC_NS", -1 if seed % 2 else 1 << 60)

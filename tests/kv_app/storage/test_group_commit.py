@@ -3,18 +3,16 @@
 import asyncio
 import threading
 import time
-from copy import replace
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kv_app.core.membership import HardState, Role
 from kv_app.errors import StorageError
-from kv_app.replica.idempotency import IdempotencyIndex
 from kv_app.storage import group_commit
-from kv_app.storage.group_commit import CHECKPOINT_EVERY, INLINE_ENTRIES, GroupCommit
+from kv_app.storage.checkpoints import Checkpoints, Margin
+from kv_app.storage.group_commit import INLINE_ENTRIES, GroupCommit
 from tests.kv_app.support.fake_leader import put
 from tests.kv_app.support.fakes import run, until
 
@@ -28,17 +26,16 @@ class SpyStorage:
         calls: What was asked, in order.
         sync_threads: Where each sync ran.
         gate: A sync ends only while it is set.
-        fold_at_once: How many entries one checkpoint moves at most.
     """
 
-    def __init__(self, checkpointed=(0, 0)):
-        self.hard_state = HardState("n", Role.LEADER, "life", checkpointed=checkpointed)
+    def __init__(self):
+        self.stable = None
+        self.collected_seq = 0
         self.calls: list[tuple[Any, ...]] = []
         self.sync_threads: list[int] = []
         self.gate = threading.Event()
         self.gate.set()
         self.failing = ""
-        self.fold_at_once = 1 << 30
 
     def append(self, entries):
         self._note("append", *(seq for _, seq, _ in entries))
@@ -48,16 +45,8 @@ class SpyStorage:
         self.gate.wait(10)
         self._note("sync")
 
-    def checkpoint(self, upto, stable, entries):
-        """Notes it."""
-        self._note("checkpoint", upto, stable, entries)
-        before = self.hard_state.checkpointed[1]
-        reached = min(upto[1], self.hard_state.checkpointed[1] + self.fold_at_once)
-        self.hard_state = replace(self.hard_state, checkpointed=(upto[0], reached))
-        return reached - before
-
-    def forget_remembered(self, below):
-        self._note("forget", below)
+    def note_stable(self, stable):
+        self.stable = stable
 
     def _note(self, *call):
         self.calls.append(call)
@@ -68,21 +57,21 @@ class SpyStorage:
 class Commits:
     """A group commit on a spy, and all that it reports."""
 
-    def __init__(self, storage=None, keys=10):
-        self.storage = storage or SpyStorage()
-        self.index = IdempotencyIndex(keys)
+    def __init__(self):
+        self.storage = SpyStorage()
         self.failures: list[str] = []
-        self.group = GroupCommit(
-            self.storage,
-            lambda: self.index.oldest() if self.index.is_full else None,
-            lambda error: self.failures.append(str(error)),
-        )
+        checkpoints = Checkpoints(self.storage, Margin(), lambda: None, self._fail)
+        self.group = GroupCommit(self.storage, checkpoints, self._fail)
+
+    def _fail(self, error):
+        self.failures.append(str(error))
 
     def add(self, first, last=None):
         """Adds entries; that they are durable is noted among the calls."""
         seqs = range(first, (first if last is None else last) + 1)
         self.group.add(
-            [(1, seq, ONE) for seq in seqs],
+            [put(seq) for seq in seqs],
+            [ONE for _ in seqs],
             lambda: self.storage.calls.append(("durable", *seqs)),
         )
 
@@ -127,6 +116,14 @@ async def test_commit_that_is_asked_for_is_made_at_once_and_only_once():
     await asyncio.sleep(0)
     assert [name for name, *_ in commits.storage.calls] == ["append", "sync", "durable"]
     await commits.group.close()
+
+
+async def test_commit_records_the_settled_position():
+    commits = Commits()
+    commits.group.checkpoints.settled = (1, 7)
+    commits.add(8)
+    await commits.group.close()
+    assert commits.storage.stable == (1, 7)
 
 
 async def test_what_is_added_while_a_sync_runs_shares_the_next_one(monkeypatch):
@@ -254,93 +251,6 @@ async def test_close_commits_what_waits_and_what_came_meanwhile(monkeypatch):
     await commits.group.close()  # nothing is left, and that is no error
 
 
-# --- checkpointing ----------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    ("checkpoint_to", "expected"),
-    [
-        ((1, CHECKPOINT_EVERY + 9), []),
-        (
-            (1, CHECKPOINT_EVERY + 10),
-            [("checkpoint", (1, CHECKPOINT_EVERY + 10), (1, CHECKPOINT_EVERY + 10), 6)],
-        ),
-    ],
-)
-async def test_old_entries_are_folded_with_a_commit_once_there_are_many(checkpoint_to, expected):
-    """Twice as many as came in, after these are durable: the disk is bounded and nobody waits."""
-    commits = Commits(SpyStorage(checkpointed=(1, 10)))
-    commits.group.checkpoint_to = checkpoint_to
-    commits.add(1, 3)
-    await until(lambda: commits.durable)
-    assert commits.storage.calls[3:] == expected
-    await commits.group.close()
-
-
-async def test_fold_of_many_entries_goes_on_in_later_turns_of_the_loop():
-    """However many came with one commit, requests are served between two steps."""
-    commits = Commits(SpyStorage(checkpointed=(1, 10)))
-    commits.storage.fold_at_once = 4
-    commits.group.checkpoint_to = (1, CHECKPOINT_EVERY + 10)
-    commits.add(1, 5)
-    await until(lambda: commits.durable)
-    turns = 0
-    while commits.storage.hard_state.checkpointed[1] < 20:
-        turns += 1
-        await asyncio.sleep(0)
-    checkpoints = [call[3] for call in commits.storage.calls if call[0] == "checkpoint"]
-    assert checkpoints == [10, 6, 2]
-    assert turns >= 2
-    await commits.group.close()
-
-
-async def test_fold_under_way_ends_with_what_it_folds():
-    """A log that is replaced, and a database that is closed, are left alone."""
-    for end in ("drop", "close"):
-        commits = Commits(SpyStorage(checkpointed=(1, 10)))
-        commits.storage.fold_at_once = 1
-        commits.group.checkpoint_to = (1, CHECKPOINT_EVERY + 10)
-        commits.add(1, 3)
-        await until(lambda commits=commits: commits.storage.hard_state.checkpointed[1] > 10)
-        if end == "drop":
-            commits.group.drop()
-        await commits.group.close()
-        checkpointed = commits.storage.hard_state.checkpointed
-        for _ in range(5):
-            await asyncio.sleep(0)
-        assert commits.storage.hard_state.checkpointed == checkpointed
-
-
-@pytest.mark.parametrize(("keys", "is_forgotten"), [(2, True), (3, False)])
-async def test_idempotency_keys_are_forgotten_on_disk_once_as_many_are_remembered_as_may_be(
-    keys, *, is_forgotten
-):
-    """What the memory has forgotten the disk need not keep either, and not a key more."""
-    commits = Commits(keys=keys)
-    for seq in (5, 6):
-        commits.index.remember(put(seq, idempotency_key=str(seq)))
-    commits.group.checkpoint_to = (1, CHECKPOINT_EVERY)
-    commits.add(1)
-    await until(lambda: commits.durable)
-    assert (("forget", (1, 5)) in commits.storage.calls) is is_forgotten
-    await commits.group.close()
-
-
-async def test_idempotency_keys_are_forgotten_on_disk_no_oftener_than_checkpoints_are_written():
-    """The engine reads slower with each time, until it writes its files anew."""
-    commits = Commits(SpyStorage(checkpointed=(1, 0)), keys=1)
-    commits.index.remember(put(5, idempotency_key="5"))
-    commits.group.checkpoint_to = (1, CHECKPOINT_EVERY)
-    commits.storage.fold_at_once = 0
-    for seq in range(10):
-        commits.add(seq)
-        await until(lambda seq=seq: seq in commits.durable)
-    names = [name for name, *_ in commits.storage.calls]
-    assert names.count("checkpoint") == 10
-    assert "forget" not in names
-    await commits.group.close()
-
-
 # --- a disk that fails ------------------------------------------------------------------------
 
 
@@ -360,16 +270,5 @@ async def test_disk_that_fails_is_reported_and_nothing_is_durable_after_it(
     commits.add(3)
     await until(lambda: len(commits.failures) == 2)
     assert commits.failures == [f"no {failing}"] * 2
-    assert commits.durable == [1]
-    await commits.group.close()
-
-
-async def test_fold_that_fails_is_reported_too():
-    """The entries were durable; what the disk holds from here on is not known."""
-    commits = Commits()
-    commits.storage.failing = "checkpoint"
-    commits.group.checkpoint_to = (1, CHECKPOINT_EVERY)
-    commits.add(1)
-    await until(lambda: commits.failures == ["no checkpoint"])
     assert commits.durable == [1]
     await commits.group.close()

@@ -12,6 +12,7 @@ class FollowerEnd:
 
     Attributes:
         is_congested: Whether the leader has stopped reading.
+        last_received_s: Changes when a part of a message arrives.
         closed: Completes when the channel has closed.
         served: The session's task.
     """
@@ -32,6 +33,7 @@ class FollowerEnd:
             may_read: Called before each message. Reading stops once it returns False.
         """
         self.is_congested = False
+        self.last_received_s = 0.0
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._session, self._say, self._end, self._may_read = session, say, end, may_read
         self._unread: deque[bytes] = deque()
