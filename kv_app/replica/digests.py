@@ -12,9 +12,11 @@ from zlib import crc32
 from kv_app.core.messages import Version
 
 _DIGEST_MASK: Final = (1 << 64) - 1
-# How many keys may be excluded from their sums. For each further key, one is added back
-# immediately.
+# How many keys may be excluded from their sums. Further keys are summed up at once.
 MAX_LEFT_OUT: Final = 16_384
+# Of those, one in this many takes the place of an excluded key, which is slow to look up. So keys
+# that have become popular are soon excluded too.
+REPLACE_EVERY: Final = 16
 
 
 class Digests:
@@ -34,22 +36,31 @@ class Digests:
         # Plain sums, truncated to 64 bits when they are read.
         self._sums = [0] * len(buckets)
         self._left_out: set[str] = set()
+        self._overflows = 0
 
-    def leave_out(self, key: str, before: Version | None) -> None:
-        """Removes a key from its sum, because its bucket now has another version of it.
+    def note_change(self, key: str, before: Version | None, after: Version | None) -> None:
+        """Notes that a key's bucket now has another version of it.
 
         Args:
             key: The key whose version has changed.
             before: The previous version; None if there was none.
+            after: The new version; None if the key was removed.
         """
         left_out = self._left_out
-        if key not in left_out:
-            if before is not None:
-                checksum = crc32(key.encode())
-                self._sums[checksum % len(self._sums)] -= _fingerprint(checksum, before)
-            left_out.add(key)
-            if len(left_out) > MAX_LEFT_OUT:
-                self._add_one()
+        if key in left_out:
+            return
+        checksum = crc32(key.encode())
+        bucket = checksum % len(self._sums)
+        if before is not None:
+            self._sums[bucket] -= _fingerprint(checksum, before)
+        if len(left_out) >= MAX_LEFT_OUT:
+            self._overflows += 1
+            if self._overflows % REPLACE_EVERY:
+                self._sums[bucket] += _fingerprint(checksum, after) if after is not None else 0
+                return
+        left_out.add(key)
+        if len(left_out) > MAX_LEFT_OUT:
+            self._add_one()
 
     def sum_up(self, keys: int) -> bool:
         """Adds up to this many keys back to their sums; returns True if none remains excluded."""

@@ -200,9 +200,12 @@ class Replica:
 
     def take(self, entries: Iterable[Entry]) -> list[Entry]:
         """Applies entries; returns those that are new."""
-        add, apply, remember = self.held.add, self.state.apply_unsettled, self.idempotency.remember
-        taken = [entry for entry in entries if add(entry.seq)]
+        held, state, remember = self.held, self.state, self.idempotency.remember
+        taken = [entry for entry in entries if held.add(entry.seq)]
         self.log.extend(taken)
+        # A node that catches up gets committed entries, which never have to be rolled back.
+        is_settled = held.max_seq == held.contiguous <= self.stable_seq and not state.has_unsettled
+        apply = state.apply if is_settled else state.apply_unsettled
         for entry in taken:
             apply(entry)
             if entry.idempotency_key is not None:

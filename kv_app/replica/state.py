@@ -160,7 +160,7 @@ class State:
                 return _NOT_NEWER
             self._tombstones -= held.value is None
         versions[key] = version
-        self._digests.leave_out(key, held)
+        self._digests.note_change(key, held, version)
         if version.value is None:
             self._tombstones += 1
             self._deletions.append((key, version))
@@ -168,7 +168,7 @@ class State:
 
     def _remove(self, key: str) -> None:
         version = self._buckets[bucket_of(key)].pop(key)
-        self._digests.leave_out(key, version)
+        self._digests.note_change(key, version, None)
         self._tombstones -= version.value is None
 
     def read(self, key: str) -> Version | None:

@@ -23,7 +23,7 @@ from kv_app.errors import (
     StoreError,
 )
 from kv_app.failover.outcome import PromotionRequest
-from kv_app.replica import rebase, recovery, snapshot, state
+from kv_app.replica import digests, rebase, recovery, snapshot, state
 from kv_app.replica.replica import Replica
 from kv_app.replication import delay_queue, link
 from kv_app.roles import catch_up
@@ -280,6 +280,7 @@ class Cluster:
                 (group_commit, "INLINE_SYNC_NS", -1),
                 (checkpoints, "MARGIN_BYTES", 4 * ENTRY_BYTES),
                 (database, "MAX_KEYS", 2),
+                (digests, "MAX_LEFT_OUT", 3),
                 (state, "BUCKETS", 4),
                 (snapshot, "BUCKETS", 4),
                 (catch_up, "BUCKETS", 4),
@@ -764,8 +765,7 @@ class Cluster:
         leader = self.leader()
         assert leader is not None
         history = self.history_of(leader.writes._replica)
-        digests = {tuple(node.state.digests()) for node in self.nodes()}
-        if len(digests) != 1:
+        if len({tuple(node.state.digests()) for node in self.nodes()}) != 1:
             raise Violation("I7: the replicas differ")
         for node in self.nodes():
             if node.state.has_unsettled and node.leader is not None:

@@ -1,11 +1,13 @@
 """A node's reports on itself and its data: in full, or as digests for comparison."""
 
+import asyncio
 import json
 from types import SimpleNamespace
 from typing import cast
 
 import pytest
 
+from kv_app.api.answers import in_turns
 from kv_app.api.ops import DUMP_KEYS_PER_CHUNK, digest_json, dump_json
 from kv_app.api.schemas import DigestAnswer
 from kv_app.core.membership import Role
@@ -49,6 +51,15 @@ def test_dump_is_the_keys_that_have_a_value(state):
     """However many parts it takes."""
     assert json.loads(b"".join(dump_json(state))) == state.values()
     assert b"".join(dump_json(State())) == b"{}"
+
+
+async def test_other_tasks_run_between_the_parts_of_a_long_response():
+    """Otherwise a client that reads quickly would block the node for a whole dump."""
+    order = []
+    async for part in in_turns([b"a", b"b"]):
+        order.append(part)
+        asyncio.get_running_loop().call_soon(order.append, "other")
+    assert order == [b"a", "other", b"b", "other"]
 
 
 @pytest.mark.parametrize("path", ["/digest", "/admin/digests"])

@@ -195,12 +195,14 @@ def test_keys_spread_evenly_over_the_buckets():
 @given(
     steps=st.lists(st.one_of(st.tuples(positions, writes), st.integers(0, 3), st.none())),
     limit=st.integers(0, 3),
+    replace_every=st.integers(1, 3),
 )
-def test_digests_are_right_whenever_they_are_asked_for(steps, limit):
+def test_digests_are_right_whenever_they_are_asked_for(steps, limit, replace_every):
     """Between any writes, also if they were prepared in part, or many keys changed."""
     state, taken = State(), dict[tuple[int, int], Entry]()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("kv_app.replica.digests.MAX_LEFT_OUT", limit)
+        patch.setattr("kv_app.replica.digests.REPLACE_EVERY", replace_every)
         for step in steps:
             if step is None:
                 assert state.digests() == digests_of(newest_of(list(taken.values())))
