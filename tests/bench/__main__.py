@@ -30,6 +30,7 @@ from tests.bench.reads import measure_reads
 from tests.bench.recorder import measure_recorder
 from tests.bench.saturate import measure_saturate
 from tests.bench.scale.measure import measure_scale
+from tests.bench.scale.routes import measure_routes
 from tests.bench.speed import measure_speed, measure_start
 from tests.bench.storage import measure_storage
 from tests.bench.store import why_unavailable
@@ -65,6 +66,11 @@ class Part(NamedTuple):
         return " ".join(reasons) if all(reasons) else ""
 
 
+def measure_commands_and_routes(bench: Bench) -> None:
+    measure_scale(bench)
+    measure_routes(bench)
+
+
 PARTS = {
     "start": Part(measure_start),
     "speed": Part(measure_speed, ("wrk",)),
@@ -84,7 +90,7 @@ PARTS = {
     "links": Part(measure_links, engines=DELAYED_ENGINES),
     "saturate": Part(measure_saturate, ("wrk",)),
     "histories": Part(measure_histories),
-    "scale": Part(measure_scale),
+    "scale": Part(measure_commands_and_routes),
 }
 
 

@@ -26,7 +26,7 @@ CONNECTIONS = 64
 BUILT_IN = "Built-in store"
 BATCHED = f"Built-in store, batches of {BATCH_OPERATIONS}"
 # The built-in store's throughput should be at least these multiples of the other store's.
-ETCD_TARGET, REDIS_TARGET = 1.25, 1.0
+ETCD_TARGET, REDIS_TARGET = 4.0, 1.0
 
 
 def measure_etcd(bench: Bench) -> None:

@@ -9,6 +9,7 @@ from uvicorn.config import STARTUP_FAILURE
 from uvicorn.server import ServerState
 
 from kv_app.server.app import NodeApp
+from kv_app.server.channel_protocol import ChannelProtocol
 from tests.kv_app.support.fake_transport import CHANNEL, FakeTransport
 from tests.kv_app.support.fakes import run, until
 from tests.kv_app.support.nodes import started
@@ -88,6 +89,13 @@ def test_write_that_offers_http_2_is_answered_in_http_1():
         b'{"value": "1"}'
     )
     assert answer_to(put).startswith(b"HTTP/1.1 200 ")
+
+
+def test_channels_use_the_nodes_own_protocol():
+    """Uvicorn's would not show that a long message is arriving over a slow link."""
+    config = uvicorn.Config(TARGET, log_config=None)
+    config.load()
+    assert cast("Any", config.ws_protocol_class).func is ChannelProtocol
 
 
 def test_uvicorn_that_is_to_open_no_websocket_ignores_the_wish_for_one():
