@@ -15,7 +15,7 @@ from rich.console import Console
 from orchestration.errors import QuorumeterError
 from orchestration.system.processes import no_child_left
 from orchestration.text import series
-from tests.bench.against import measure_against
+from tests.bench.against import COMPARABLE_PARTS, measure_against
 from tests.bench.damage import measure_damage
 from tests.bench.drivers import measure_drivers
 from tests.bench.durability import measure_durability
@@ -109,7 +109,7 @@ def main() -> None:
             bench = Bench(console, folder, options.rounds, options.seconds)
             describe(bench)
             if options.against:
-                measure_against(bench, options.against)
+                measure_against(bench, options.against, options.parts or [*COMPARABLE_PARTS])
             else:
                 run_parts(parts, bench)
     except QuorumeterError as problem:
@@ -164,21 +164,24 @@ def make_parser() -> argparse.ArgumentParser:
         help="the duration of each measurement "
         f"(default: {SECONDS}, or {SECONDS_AGAINST} with --against)",
     )
-    what = parser.add_mutually_exclusive_group()
-    what.add_argument(
+    parser.add_argument(
         "--against", metavar="REV", help="compare the working tree with this Git revision"
     )
-    what.add_argument(
+    parser.add_argument(
         "--parts",
         type=_part_names,
-        help=f"a comma-separated list of the parts to run (default: all): {', '.join(PARTS)}",
+        help=f"a comma-separated list of the parts to run (default: all): {', '.join(PARTS)}; "
+        f"with --against: {', '.join(COMPARABLE_PARTS)}",
     )
     return parser
 
 
 def parse_options() -> argparse.Namespace:
-    options = make_parser().parse_args()
+    parser = make_parser()
+    options = parser.parse_args()
     is_against = options.against is not None
+    if is_against and not COMPARABLE_PARTS.keys() >= set(options.parts or ()):
+        parser.error(f"--against compares only the parts {series([*COMPARABLE_PARTS])}.")
     options.rounds = options.rounds or (ROUNDS_AGAINST if is_against else ROUNDS)
     options.seconds = options.seconds or (SECONDS_AGAINST if is_against else SECONDS)
     return options

@@ -8,7 +8,7 @@ import contextlib
 import json
 import statistics
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,11 +19,13 @@ from orchestration.engines.kv.local import LocalKvCluster
 from orchestration.runs.folder import trials_path
 from orchestration.text import ABSENT
 from tests.bench.command import run_quorumeter
+from tests.bench.drivers import run_trial
 from tests.bench.part import Bench, new_table
+from tests.bench.peers import MANY_CLIENTS, PEERS, single_node
 from tests.bench.ratios import by_figure, paired_ratio, verdict
-from tests.bench.store import require_replicas, run_store
+from tests.bench.store import require_replicas, run_store, why_unavailable
 from tests.bench.tree import Tree, check_out, this_tree
-from tests.bench.turns import LoadResult
+from tests.bench.turns import US_PER_S, LoadResult
 from tests.bench.workload import get_one, puts, write_requests
 from tests.bench.wrk import run_wrk
 
@@ -32,7 +34,6 @@ IN_MEMORY = {"followers": 5, "write_quorum": 3}
 ON_DISK = {"followers": 2, "write_quorum": 1}
 GENERATOR_RATE_PER_S = 1_000
 GENERATOR_WARMUP_S = 1
-US_PER_S = 1_000_000
 MIB = 2**20
 
 
@@ -58,17 +59,23 @@ FIGURES = {
     "disk_write_p50_ms": Figure("Durable write p50, 1 connection (ms)", 3),
     "generator_us": Figure("Load generator CPU per request at 1,000/s (µs)", 0),
     "send_delay_p99_ms": Figure("Scheduling lag p99 at 1,000/s (ms)", 3),
+    "kv_generator_us": Figure("Load generator CPU per HTTP write, 16 users (µs)", 1),
+    "postgres_generator_us": Figure("Load generator CPU per PostgreSQL write, 16 users (µs)", 1),
+    "kv_generator_per_s": Figure("Load generator HTTP writes/s", 0, is_more_better=True),
+    "postgres_generator_per_s": Figure(
+        "Load generator PostgreSQL writes/s", 0, is_more_better=True
+    ),
 }
 
 
-def measure_against(bench: Bench, revision: str) -> None:
-    """Print a table of all metrics. An extra first round warms up the machine."""
+def measure_against(bench: Bench, revision: str, parts: Sequence[str]) -> None:
+    """Print a table of the metrics of these parts. An extra first round warms up the machine."""
     with bench.fresh_folder() as folder:
         old, new = check_out(revision, folder), this_tree()
         turns: dict[Tree, list[dict[str, float]]] = {old: [], new: []}
         for number in range(bench.rounds + 1):
             for tree in (old, new) if number % 2 else (new, old):
-                turns[tree].append(measure_turn(bench, tree))
+                turns[tree].append(measure_turn(bench, tree, parts))
             finished = f"round {number} of {bench.rounds}" if number else "the warm-up round"
             bench.console.print(f"[dim]Finished {finished}.[/]", highlight=False)
         counted = {tree: by_figure(tree_turns[1:]) for tree, tree_turns in turns.items()}
@@ -96,17 +103,17 @@ def ratio_table(
     return table
 
 
-def measure_turn(bench: Bench, tree: Tree) -> dict[str, float]:
-    """Measure all metrics of one version, on new, empty clusters."""
-    with bench.fresh_folder() as folder:
-        requests = write_requests(folder / "puts", puts())
-        figures = _in_memory(bench, tree, folder, requests)
-    with bench.fresh_folder() as folder:
-        requests = write_requests(folder / "puts", puts())
-        return figures | _on_disk(bench, tree, folder, requests)
+def measure_turn(bench: Bench, tree: Tree, parts: Sequence[str]) -> dict[str, float]:
+    """Measure one version, on new, empty clusters."""
+    figures: dict[str, float] = {}
+    for part in parts:
+        with bench.fresh_folder() as folder:
+            figures |= COMPARABLE_PARTS[part](bench, tree, folder)
+    return figures
 
 
-def _in_memory(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[str, float]:
+def _in_memory(bench: Bench, tree: Tree, folder: Path) -> dict[str, float]:
+    requests = write_requests(folder / "puts", puts())
     begin_s = time.monotonic()
     with _store(tree, folder, is_durable=False, **IN_MEMORY) as cluster:
         start_s = time.monotonic() - begin_s
@@ -142,7 +149,8 @@ def _write(
     return run, (used_s[0] / run.succeeded * US_PER_S, used_s[1] / run.succeeded * US_PER_S)
 
 
-def _on_disk(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[str, float]:
+def _on_disk(bench: Bench, tree: Tree, folder: Path) -> dict[str, float]:
+    requests = write_requests(folder / "puts", puts())
     with _store(tree, folder, is_durable=True, **ON_DISK) as cluster:
         url = cluster.leader_url
         many = run_wrk(url, requests, connections=CONNECTIONS, duration_s=bench.seconds)
@@ -182,6 +190,23 @@ def _generator(bench: Bench, tree: Tree, url: str, folder: Path) -> dict[str, fl
     if row.get("generator_cpu_share") and row.get("achieved_rate"):
         metrics["generator_us"] = row["generator_cpu_share"] / row["achieved_rate"] * US_PER_S
     return {name: value for name, value in metrics.items() if value is not None}
+
+
+def _closed_loop(bench: Bench, tree: Tree, _folder: Path) -> dict[str, float]:
+    """Measure a version's load generator on the working tree's servers, where installed."""
+    figures = {}
+    for engine, _ in PEERS:
+        if why_unavailable(engine.name):
+            continue
+        with single_node(bench, engine) as target:
+            result = run_trial(engine, target, MANY_CLIENTS, tree)
+        figures[f"{engine.name}_generator_us"] = result.cpu_us
+        figures[f"{engine.name}_generator_per_s"] = result.rate_per_s
+    return figures
+
+
+# Each group of metrics has the name of the part that measures the same subject.
+COMPARABLE_PARTS = {"speed": _in_memory, "etcd": _on_disk, "peers": _closed_loop}
 
 
 def _cpu_s(processes: list[psutil.Process]) -> float:

@@ -14,11 +14,12 @@ from orchestration.analysis.stats import describe_ms
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.trials.locust import LocustRun, run_locust
+from orchestration.trials.locust import SECRET_VARIABLE, LocustRun, run_locust
 from tests.bench import native
 from tests.bench.native import Target
 from tests.bench.part import Bench
 from tests.bench.store import run_engine, why_unavailable
+from tests.bench.tree import Tree
 from tests.bench.turns import LoadResult, median_p50_ms, take_turns, turns_table
 from tests.bench.workload import KEYS, VALUE_BYTES
 
@@ -107,8 +108,16 @@ def _compare(bench: Bench, engine: Engine, write_quorum: int) -> None:
     bench.print_maximum("Load generator's p50 (ms)", median_p50_ms(results[OURS]), most_ms, 3)
 
 
-def run_trial(engine: Engine, target: Target, users: int = 1) -> LoadResult:
-    """Run one trial exactly as a sweep does, and return the latencies that it would report."""
+def run_trial(
+    engine: Engine, target: Target, users: int = 1, tree: Tree | None = None
+) -> LoadResult:
+    """Run one trial exactly as a sweep does, and return the latencies that it would report.
+
+    The load generator is that of ``tree``, or by default that of the working tree.
+    """
+    environment = {} if tree is None else tree.variables()
+    if target.secret:
+        environment[SECRET_VARIABLE] = target.secret
     plan = LoadPlan(
         rate_per_s=0,
         warmup_s=WARMUP_S,
@@ -125,7 +134,7 @@ def run_trial(engine: Engine, target: Target, users: int = 1) -> LoadResult:
             plan=plan,
             users=users,
             engine=engine.client or engine.name,
-            environment={"CLUSTER_TOKEN": target.secret} if target.secret else None,
+            environment=environment,
         )
     )
     writes = result.operations["write"]

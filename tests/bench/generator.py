@@ -3,10 +3,7 @@
 The nodes and the load generator share this machine, as they do in a local sweep.
 """
 
-import json
-import os
 import statistics
-import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -15,18 +12,18 @@ from typing import NamedTuple
 from orchestration.analysis.stats import describe_ms
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.system import processes
 from orchestration.text import fixed
 from orchestration.trials.locust import LocustRun, run_locust
+from tests.bench import plain_locust
+from tests.bench.native import Target
 from tests.bench.part import Bench, new_table
 from tests.bench.store import run_store
+from tests.bench.turns import US_PER_S, LoadResult
 from tests.bench.workload import puts, write_requests
 from tests.bench.wrk import run_wrk
 
 USERS = 16
 WARMUP_S = 2
-PLAIN_LOCUSTFILE = Path(__file__).with_name("plain_locustfile.py")
-US_PER_S = 1e6
 TASK_RATE = 1_000
 TASK_USERS = 100
 PACED = f"Locust's FastHttpUser, paced to {TASK_RATE:,}/s"
@@ -124,48 +121,31 @@ def _load_generator(rate_per_s: float, url: str, folder: Path, seconds: int) -> 
 
 def _scheduled_tasks(url: str, folder: Path, seconds: int) -> Cost:
     """The locustfile measures its own CPU time, exactly as it does in plain Locust."""
-    result_path = folder / "plain.json"
     plan = LoadPlan(rate_per_s=TASK_RATE, arrivals="poisson", warmup_s=WARMUP_S, duration_s=seconds)
     run_locust(
         LocustRun(
             scenario="custom",
-            custom=CustomWorkload(kind="locust", path=str(PLAIN_LOCUSTFILE)),
+            custom=CustomWorkload(kind="locust", path=str(plain_locust.HTTP_LOCUSTFILE)),
             url=url,
             folder=folder / "trial",
             plan=plan,
             users=TASK_USERS,
-            environment={"RESULT_FILE": str(result_path)},
+            environment=plain_locust.locustfile_variables(folder),
         )
     )
-    return _own_cost(result_path)
+    return _cost_of(plain_locust.take_result(folder))
 
 
 def _wrk(url: str, folder: Path, seconds: int) -> Cost:
     requests = write_requests(folder / "puts", puts())
-    run = run_wrk(url, requests, connections=USERS, duration_s=seconds)
-    return Cost(run.rate_per_s, run.cpu_share / run.rate_per_s * US_PER_S)
+    return _cost_of(run_wrk(url, requests, connections=USERS, duration_s=seconds))
 
 
 def _plain_locust(url: str, folder: Path, seconds: int, rate_per_s: float = 0.0) -> Cost:
     users = TASK_USERS if rate_per_s else USERS
-    result_path, log_path = folder / "plain.json", folder / "locust.log"
-    options = {
-        "locustfile": PLAIN_LOCUSTFILE,
-        "host": url,
-        "users": users,
-        "spawn-rate": users,
-        "run-time": f"{WARMUP_S + seconds}s",
-    }
-    command = [sys.executable, "-m", "locust", "--headless", "--only-summary"]
-    command += [f"--{name}={value}" for name, value in options.items()]
-    variables = {"RESULT_FILE": str(result_path), "TASKS_PER_USER": str(rate_per_s / users)}
-    locust = processes.spawn(command, os.environ | variables, log_path)
-    # Locust exits with code 1 if any request failed.
-    if locust.wait(WARMUP_S + seconds + 60):
-        raise SystemExit(f"Locust's FastHttpUser failed:\n{processes.tail(log_path)}")
-    return _own_cost(result_path)
+    target = Target(url, 0, "", folder, seconds)
+    return _cost_of(plain_locust.fast_http_user(target, users, rate_per_s))
 
 
-def _own_cost(result_path: Path) -> Cost:
-    requests, duration_s, cpu_s = json.loads(result_path.read_bytes())
-    return Cost(requests / duration_s, cpu_s * US_PER_S / requests)
+def _cost_of(result: LoadResult) -> Cost:
+    return Cost(result.rate_per_s, result.cpu_us)

@@ -130,6 +130,15 @@ def test_peers_prints_a_ratio_for_each_peer(tmp_path, monkeypatch, require_serve
     assert re.search(r"relative to bare libpq .*: [\d,]+\.\d\d\. Target .* 0\.9", output)
     for name in ("pgbench", "wrk"):
         assert re.search(rf"relative to {name} .*: [\d,]+\.\d\d\.\n", output)
+    for name, target in (("Locust with psycopg", 4), ("FastHttpUser", 7)):
+        assert re.search(rf"CPU second relative to {name} .*\d\. Target .* {target}\)", output)
+
+
+def test_against_refuses_a_part_that_it_cannot_compare(monkeypatch, capsys):
+    monkeypatch.setattr("sys.argv", ["bench", "--against", "HEAD", "--parts", "peers,damage"])
+    with pytest.raises(SystemExit):
+        main.parse_options()
+    assert "compares only the parts speed, etcd and peers" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("factor", "verdict"), [(1, "met"), (1.01, "missed")])

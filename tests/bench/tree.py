@@ -27,9 +27,13 @@ class Tree:
     name: str
     python_path: tuple[Path, ...]
 
+    def variables(self) -> dict[str, str]:
+        """The environment variables that select this tree's code."""
+        return {"PYTHONPATH": os.pathsep.join(map(str, self.python_path))}
+
     def environment(self) -> dict[str, str]:
         """The variables of a process that is to run this tree's code."""
-        return {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, self.python_path))}
+        return {**os.environ, **self.variables()}
 
 
 def this_tree() -> Tree:

@@ -17,6 +17,7 @@ REST_SHARE = 0.1
 REST_WINDOW_S = 0.3
 # A shared machine may never become idle, so the measurement starts after this time regardless.
 LONGEST_REST_S = 20
+US_PER_S = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,11 @@ class LoadResult:
     p50_ms: float
     p99_ms: float
     cpu_share: float
+
+    @property
+    def cpu_us(self) -> float:
+        """The client's CPU time per successful request."""
+        return self.cpu_share / self.rate_per_s * US_PER_S
 
     def in_operations(self, per_request: int) -> LoadResult:
         """Return the same result with each request counted as several operations."""
