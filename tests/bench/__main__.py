@@ -109,7 +109,7 @@ def main() -> None:
             bench = Bench(console, folder, options.rounds, options.seconds)
             describe(bench)
             if options.against:
-                measure_against(bench, options.against, options.parts or [*COMPARABLE_PARTS])
+                measure_against(bench, options.against, options.parts or COMPARABLE_PARTS)
             else:
                 run_parts(parts, bench)
     except QuorumeterError as problem:
@@ -180,8 +180,8 @@ def parse_options() -> argparse.Namespace:
     parser = make_parser()
     options = parser.parse_args()
     is_against = options.against is not None
-    if is_against and not COMPARABLE_PARTS.keys() >= set(options.parts or ()):
-        parser.error(f"--against compares only the parts {series([*COMPARABLE_PARTS])}.")
+    if is_against and set(options.parts or ()).difference(COMPARABLE_PARTS):
+        parser.error(f"--against compares only the parts {series(COMPARABLE_PARTS)}.")
     options.rounds = options.rounds or (ROUNDS_AGAINST if is_against else ROUNDS)
     options.seconds = options.seconds or (SECONDS_AGAINST if is_against else SECONDS)
     return options

@@ -9,6 +9,7 @@ import json
 import statistics
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +21,7 @@ from orchestration.runs.folder import trials_path
 from orchestration.text import ABSENT
 from tests.bench.command import run_quorumeter
 from tests.bench.drivers import run_trial
+from tests.bench.interleaving import interleave
 from tests.bench.part import Bench, new_table
 from tests.bench.peers import MANY_CLIENTS, PEERS, single_node
 from tests.bench.ratios import by_figure, paired_ratio, verdict
@@ -29,6 +31,8 @@ from tests.bench.turns import US_PER_S, LoadResult
 from tests.bench.workload import get_one, puts, write_requests
 from tests.bench.wrk import run_wrk
 
+# Each group of metrics has the name of the part that measures the same subject.
+COMPARABLE_PARTS = ("speed", "etcd", "peers")
 CONNECTIONS = 64
 IN_MEMORY = {"followers": 5, "write_quorum": 3}
 ON_DISK = {"followers": 2, "write_quorum": 1}
@@ -61,10 +65,6 @@ FIGURES = {
     "send_delay_p99_ms": Figure("Scheduling lag p99 at 1,000/s (ms)", 3),
     "kv_generator_us": Figure("Load generator CPU per HTTP write, 16 users (µs)", 1),
     "postgres_generator_us": Figure("Load generator CPU per PostgreSQL write, 16 users (µs)", 1),
-    "kv_generator_per_s": Figure("Load generator HTTP writes/s", 0, is_more_better=True),
-    "postgres_generator_per_s": Figure(
-        "Load generator PostgreSQL writes/s", 0, is_more_better=True
-    ),
 }
 
 
@@ -74,8 +74,9 @@ def measure_against(bench: Bench, revision: str, parts: Sequence[str]) -> None:
         old, new = check_out(revision, folder), this_tree()
         turns: dict[Tree, list[dict[str, float]]] = {old: [], new: []}
         for number in range(bench.rounds + 1):
-            for tree in (old, new) if number % 2 else (new, old):
-                turns[tree].append(measure_turn(bench, tree, parts))
+            order = (old, new) if number % 2 else (new, old)
+            for tree, figures in measure_round(bench, order, parts).items():
+                turns[tree].append(figures)
             finished = f"round {number} of {bench.rounds}" if number else "the warm-up round"
             bench.console.print(f"[dim]Finished {finished}.[/]", highlight=False)
         counted = {tree: by_figure(tree_turns[1:]) for tree, tree_turns in turns.items()}
@@ -103,12 +104,20 @@ def ratio_table(
     return table
 
 
-def measure_turn(bench: Bench, tree: Tree, parts: Sequence[str]) -> dict[str, float]:
-    """Measure one version, on new, empty clusters."""
-    figures: dict[str, float] = {}
-    for part in parts:
-        with bench.fresh_folder() as folder:
-            figures |= COMPARABLE_PARTS[part](bench, tree, folder)
+def measure_round(
+    bench: Bench, trees: Sequence[Tree], parts: Sequence[str]
+) -> dict[Tree, dict[str, float]]:
+    """Measure each version once, on new, empty clusters."""
+    figures: dict[Tree, dict[str, float]] = {tree: {} for tree in trees}
+    if "peers" in parts:
+        figures = _closed_loops(bench, trees)
+    for tree in trees:
+        if "speed" in parts:
+            with bench.fresh_folder() as folder:
+                figures[tree] |= _in_memory(bench, tree, folder)
+        if "etcd" in parts:
+            with bench.fresh_folder() as folder:
+                figures[tree] |= _on_disk(bench, tree, folder)
     return figures
 
 
@@ -192,21 +201,20 @@ def _generator(bench: Bench, tree: Tree, url: str, folder: Path) -> dict[str, fl
     return {name: value for name, value in metrics.items() if value is not None}
 
 
-def _closed_loop(bench: Bench, tree: Tree, _folder: Path) -> dict[str, float]:
-    """Measure a version's load generator on the working tree's servers, where installed."""
-    figures = {}
+def _closed_loops(bench: Bench, trees: Sequence[Tree]) -> dict[Tree, dict[str, float]]:
+    """Measure the versions' load generators on the working tree's servers, where installed."""
+    figures: dict[Tree, dict[str, float]] = {tree: {} for tree in trees}
     for engine, _ in PEERS:
         if why_unavailable(engine.name):
             continue
         with single_node(bench, engine) as target:
-            result = run_trial(engine, target, MANY_CLIENTS, tree)
-        figures[f"{engine.name}_generator_us"] = result.cpu_us
-        figures[f"{engine.name}_generator_per_s"] = result.rate_per_s
+            candidates = []
+            for number, tree in enumerate(trees):
+                own_target = target._replace(folder=target.folder / f"generator-{number}")
+                candidates.append(partial(run_trial, engine, own_target, MANY_CLIENTS, tree))
+            for tree, result in zip(trees, interleave(candidates), strict=True):
+                figures[tree][f"{engine.name}_generator_us"] = result.cpu_us
     return figures
-
-
-# Each group of metrics has the name of the part that measures the same subject.
-COMPARABLE_PARTS = {"speed": _in_memory, "etcd": _on_disk, "peers": _closed_loop}
 
 
 def _cpu_s(processes: list[psutil.Process]) -> float:

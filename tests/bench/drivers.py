@@ -14,7 +14,7 @@ from orchestration.analysis.stats import describe_ms
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.trials.locust import SECRET_VARIABLE, LocustRun, run_locust
+from orchestration.trials.locust import SECRET_VARIABLE, LocustRun, OnPoll, run_locust
 from tests.bench import native
 from tests.bench.native import Target
 from tests.bench.part import Bench
@@ -109,7 +109,11 @@ def _compare(bench: Bench, engine: Engine, write_quorum: int) -> None:
 
 
 def run_trial(
-    engine: Engine, target: Target, users: int = 1, tree: Tree | None = None
+    engine: Engine,
+    target: Target,
+    users: int = 1,
+    tree: Tree | None = None,
+    on_poll: OnPoll = lambda _: None,
 ) -> LoadResult:
     """Run one trial exactly as a sweep does, and return the latencies that it would report.
 
@@ -135,7 +139,8 @@ def run_trial(
             users=users,
             engine=engine.client or engine.name,
             environment=environment,
-        )
+        ),
+        on_poll=on_poll,
     )
     writes = result.operations["write"]
     found_ms = describe_ms(writes.histograms["response"])

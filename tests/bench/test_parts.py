@@ -9,8 +9,9 @@ from rich.console import Console
 
 from orchestration.engines.interface.registry import ENGINES
 from tests.bench import __main__ as main
-from tests.bench import peers, recorder, turns
+from tests.bench import against, peers, recorder, turns
 from tests.bench.part import Bench
+from tests.bench.tree import Tree
 from tests.docs.pages import ROOT, table_after
 
 # Each part, and words that stand above or before its results.
@@ -132,6 +133,15 @@ def test_peers_prints_a_ratio_for_each_peer(tmp_path, monkeypatch, require_serve
         assert re.search(rf"relative to {name} .*: [\d,]+\.\d\d\.\n", output)
     for name, target in (("Locust with psycopg", 4), ("FastHttpUser", 7)):
         assert re.search(rf"CPU second relative to {name} .*\d\. Target .* {target}\)", output)
+
+
+def test_against_measures_the_load_generator_of_each_tree(tmp_path, require_server):
+    require_server("postgres")
+    trees = [Tree("old", (ROOT,)), Tree("new", (ROOT,))]
+    figures = against.measure_round(Bench(Console(), tmp_path, 1, 1), trees, ["peers"])
+    for tree in trees:
+        assert figures[tree].keys() == {"kv_generator_us", "postgres_generator_us"}
+        assert figures[tree].keys() <= against.FIGURES.keys()
 
 
 def test_against_refuses_a_part_that_it_cannot_compare(monkeypatch, capsys):
