@@ -200,32 +200,34 @@ MOST_POINTS = 600
 
 def over_time(run: Run) -> Curves:
     """Return a line for each k: its trials one after the other, with a gap between them."""
-    trials: dict[str, dict[str, list[TrialSecond]]] = {}
-    acks = sorted({second.ack for second in run.timeline}, reverse=True)  # memory before fsync
+    by_quorum: dict[tuple[str, int], dict[str, list[TrialSecond]]] = {}
+    for second in run.timeline:
+        by_quorum.setdefault((second.ack, second.k), {}).setdefault(second.trial, []).append(second)
+    acks = sorted({ack for ack, _ in by_quorum}, reverse=True)  # memory before fsync
+    trials = {}
     colours = {}
     dashed = set()
-    for second in sorted(run.timeline, key=lambda second: (second.ack, second.k)):
-        name = f"k={second.k}, {second.ack}" if len(acks) > 1 else f"k={second.k}"
-        trials.setdefault(name, {}).setdefault(second.trial, []).append(second)
-        colours[name] = quorum_colour(second.k, run.manifest.followers)
-        if second.ack in acks[1:]:
+    for ack, k in sorted(by_quorum):
+        name = f"k={k}, {ack}" if len(acks) > 1 else f"k={k}"
+        trials[name] = by_quorum[ack, k]
+        colours[name] = quorum_colour(k, run.manifest.followers)
+        if ack in acks[1:]:
             dashed.add(name)
     # All trials get the same width, so that the trials of one block are aligned.
     slot_s = math.ceil(max((second.t_s for second in run.timeline), default=0))
     warmup_s = max((row.warmup_s for row in run.rows), default=0)
 
     def line(seconds_by_trial: Mapping[str, Sequence[TrialSecond]], percentile: str) -> list[Point]:
+        field = f"response_{percentile}_ms"
         points: list[Point] = []
         for index, seconds in enumerate(seconds_by_trial.values()):
             points.append((index * slot_s, None))
             # The last row has only the requests that were open at the end: the slow ones.
             for second in seconds[:-1] or seconds:
-                latency_ms = getattr(second, f"response_{percentile}_ms")
+                latency_ms = getattr(second, field)
                 is_known = second.ok and not math.isnan(latency_ms)
-                points.append(
-                    (round(index * slot_s + second.t_s, 1), latency_ms if is_known else None)
-                )
-        return _thinned(points)
+                points.append((index * slot_s + second.t_s, latency_ms if is_known else None))
+        return [(round(at_s, 1), latency_ms) for at_s, latency_ms in _thinned(points)]
 
     starts = [index * slot_s for index in range(max(map(len, trials.values()), default=0))]
     return Curves(
