@@ -4,12 +4,14 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
+from itertools import chain
 from statistics import fmean
 from typing import Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
+from orchestration.analysis.lazy_imports import defer_numpy_tools
 from orchestration.load.contract.histogram import SIGNIFICANT_BITS, LatencyCounts
 
 # --------------------------------------------------------------------------------------------------
@@ -105,7 +107,8 @@ def half_width(standard_error: float, freedom: float, confidence: float = CONFID
     """Return half the width of an interval, for Student's t with these degrees of freedom."""
     # scipy.stats takes three times as long to import, and its t-tests warn if all trials are equal,
     # as they are when their values fall into one bucket of a histogram.
-    from scipy.special import stdtrit  # noqa: PLC0415 -- 0.4 s that only analysis should pay
+    defer_numpy_tools()
+    from scipy.special import stdtrit  # noqa: PLC0415 -- only analysis should pay for the import
 
     return float(stdtrit(freedom, (1 + confidence) / 2)) * standard_error
 
@@ -118,7 +121,8 @@ def least_share(count: int, total: int, confidence: float = CONFIDENCE) -> float
     """
     if count == 0:
         return 0.0
-    from scipy.special import betaincinv  # noqa: PLC0415 -- 0.4 s that only analysis should pay
+    defer_numpy_tools()
+    from scipy.special import betaincinv  # noqa: PLC0415 -- only analysis should pay for the import
 
     return float(betaincinv(count, total - count + 1, 1 - confidence))
 
@@ -164,7 +168,8 @@ def filled_buckets(
     histogram: LatencyCounts,
 ) -> tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]:
     """Return the lowest value in ns, width in ns and count of all filled buckets, ascending."""
-    lowest_ns, counts = np.array(sorted(histogram.items()), dtype=np.int64).reshape(-1, 2).T
+    buckets = np.fromiter(chain.from_iterable(histogram.items()), dtype=np.int64).reshape(-1, 2)
+    lowest_ns, counts = buckets[np.argsort(buckets[:, 0])].T
     _, bits = np.frexp(lowest_ns)
     return lowest_ns, np.int64(1) << np.maximum(bits - SIGNIFICANT_BITS, 0), counts
 

@@ -8,7 +8,8 @@ from typing import Final
 from orchestration.analysis.pilot import LIMIT, Step, decide
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.config.goal import requests_needed
-from orchestration.config.request import DEFAULT_DURATION_S, SweepRequest
+from orchestration.config.lengthening import LONGEST_TRIAL_S, duration_at
+from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import BURN_IN, PlannedTrial, Scenario, burn_ins, plan
 from orchestration.findings.causes import separating_delay, usable_cores
 from orchestration.findings.foreseen import link_waits
@@ -23,7 +24,6 @@ from orchestration.text import exact, series
 from orchestration.trials.audit import FOREIGN_SHARE, contention_strain, generator_share
 
 LOWER_RATES_PER_S: Final = (130.0, 60.0, 25.0, 10.0)
-LONGEST_TRIAL_S: Final = 10.0
 # The status of a shorter trial is too noisy to choose a rate by.
 SHORTEST_TRIAL_S: Final = 2.0
 PILOT_REQUESTS: Final = 100
@@ -87,13 +87,6 @@ def at_rate(scenario: Scenario, pilot: Pilot) -> Scenario:
         return scenario
     requests = [_requests_for(scenario, name) for name in ("p99", "p95")]
     return replace(scenario, duration_s=duration_at(pilot.rate_per_s, requests))
-
-
-def duration_at(rate_per_s: float, requests: Sequence[float]) -> float:
-    """Return the seconds for the first of these numbers of requests that fits in a trial."""
-    needed_s = (number / rate_per_s for number in requests)
-    duration_s = next((s for s in needed_s if s <= LONGEST_TRIAL_S), LONGEST_TRIAL_S)
-    return max(float(math.ceil(duration_s)), DEFAULT_DURATION_S)
 
 
 def _requests_for(scenario: Scenario, percentile: str) -> float:

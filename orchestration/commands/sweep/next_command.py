@@ -19,13 +19,13 @@ from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.config import limits
+from orchestration.config.lengthening import duration_at
 from orchestration.config.limits import format_quorums
 from orchestration.config.options import cluster_options, workload_options
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.findings import causes, wording
 from orchestration.load.contract.passwords import has_password, has_secret
 from orchestration.report.suggestion import Suggestion, repeat, repeatable
-from orchestration.runner.pilot import duration_at
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import Run
 from orchestration.trials.delivery import was_delivered
