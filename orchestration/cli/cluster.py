@@ -274,6 +274,7 @@ def estimate(url: str, **chosen: Any) -> int:
         ),
         "Output": (options.json,),
     },
+    is_batch=True,
 )
 @cluster_options.with_cluster
 def predict(cluster: ClusterRequest, **chosen: Any) -> int:

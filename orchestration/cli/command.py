@@ -8,6 +8,7 @@ import copy
 import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, Final, override
 
@@ -19,6 +20,7 @@ from orchestration.config import limits
 from orchestration.engines.interface import registry
 from orchestration.errors import MEANINGS, UsageError
 from orchestration.shell import quote
+from orchestration.system.batch_work import batch_work
 from orchestration.system.terminal import print_problem
 from orchestration.text import series
 
@@ -143,6 +145,7 @@ class Command(click.Command):
         groups: the options by heading, in the order in which the help lists them.
         usual: the options that -h shows, each with its first sentence; by default all.
         terms: further definition lists for the help, by heading.
+        is_batch: whether it only reads files and computes, and so may run within `batch_work`.
     """
 
     context_class = _Context
@@ -156,9 +159,11 @@ class Command(click.Command):
         groups: Mapping[str, Sequence[Option]] | None = None,
         usual: Sequence[str] = (),
         terms: Mapping[str, Mapping[str, str]] | None = None,
+        is_batch: bool = False,
         **settings: Any,
     ) -> None:
         super().__init__(name, **settings)
+        self.is_batch = is_batch
         self.examples, self.groups, self.terms = examples, groups or {"Options": ()}, terms or {}
         self.options = {o.opts[0]: o for group in self.groups.values() for o in group}
         self.usual = usual or [*self.options]
@@ -215,7 +220,8 @@ class Command(click.Command):
                 from orchestration.commands.drill import cleanup  # noqa: PLC0415 - as above
 
                 cleanup.finish_abandoned(table, urls, ctx.params.get("password_file"))
-        return super().invoke(ctx)
+        with batch_work() if self.is_batch else nullcontext():
+            return super().invoke(ctx)
 
     @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:

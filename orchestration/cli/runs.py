@@ -42,6 +42,7 @@ RUN_FOLDER = _RunFolder()
 @command(
     examples={"quorumeter report": "Show the results of the latest run."},
     groups={"Options": (options.json,)},
+    is_batch=True,
 )
 @click.argument("run_dir", type=RUN_FOLDER, required=False)
 def report(run_dir: Path | None, *, is_json: bool) -> int:
@@ -80,6 +81,7 @@ def _latest_run() -> Path:
     "runs",
     examples={"quorumeter runs": "List the runs in the folder reports."},
     groups={"Options": (options.out, options.json)},
+    is_batch=True,
 )
 def list_runs(out: Path | None, *, is_json: bool) -> int:
     """List all runs and comparisons, newest first.
@@ -136,6 +138,7 @@ def list_runs(out: Path | None, *, is_json: bool) -> int:
             options.json,
         )
     },
+    is_batch=True,
 )
 @click.argument("base", type=RUN_FOLDER)
 @click.argument("new", type=RUN_FOLDER)
@@ -257,6 +260,7 @@ def calibrate(
             "loss, as in further_losses>=1.",
         }
     },
+    is_batch=True,
 )
 @click.argument("runs", nargs=-1, type=RUN_FOLDER)
 def advise(
@@ -501,6 +505,7 @@ def _chart_file(text: str, name: str) -> Path:
         ),
     },
     terms={"Consistency models": _MODELS},
+    is_batch=True,
 )
 @click.argument("file", type=options.FILE)
 def check(file: Path, **chosen: Any) -> int:
