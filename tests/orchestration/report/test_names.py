@@ -77,3 +77,9 @@ def test_chart_of_a_memo_says_which_request_it_shows(tmp_path):
     conditions = Conditions(failures_per_year=1, writes_per_s=None, requirements=())
     document = advise_report.document(advise([run], [], conditions), run)
     assert "invoices" in document.chart.draw().axes[0].get_title("left")
+
+
+def test_each_of_many_look_alikes_keeps_its_own_part():
+    names = [f"PUT /api/v1/customers/{number}/payments/cancel" for number in range(2_000)]
+    labels = short_names(names)
+    assert [labels[name] for name in names] == [f"PUT …/{n}…/cancel" for n in range(2_000)]
