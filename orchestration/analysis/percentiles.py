@@ -56,8 +56,15 @@ class Distribution:
 
     def percentile_ms(self, level: float) -> float:
         """Return the latency at the nearest rank, as HdrHistogram does. ``level`` is in percent."""
-        rank = min(max(int(self.total * level / 100 + 0.5), 1), self.total)
+        return self.latency_at_ms(_nearest_rank(level, self.total))
+
+    def latency_at_ms(self, rank: int) -> float:
+        """Return the latency of a request. The fastest has rank 1."""
         return float(self.edges_ms[np.searchsorted(self.at_most, rank)])
+
+
+def _nearest_rank(level: float, requests: int) -> int:
+    return min(max(int(requests * level / 100 + 0.5), 1), requests)
 
 
 class Pool:
@@ -67,10 +74,10 @@ class Pool:
         self._trials = trials
         self._filled = [trial for trial in trials if trial.total]
         edges_ms = np.unique(np.concatenate([trial.edges_ms for trial in trials]))
-        at_most = np.zeros(edges_ms.size, dtype=np.int64)
+        counts = np.zeros(edges_ms.size, dtype=np.int64)
         for trial in self._filled:
-            at_most += trial.count_at_most(edges_ms)
-        self._merged = Distribution(edges_ms, at_most)
+            counts[np.searchsorted(edges_ms, trial.edges_ms)] += np.diff(trial.at_most, prepend=0)
+        self._merged = Distribution(edges_ms, np.cumsum(counts))
 
     def percentile(self, level: float) -> Estimate:
         """Return a percentile of all requests, with Woodruff's interval (JASA 47, 1952).
@@ -103,11 +110,16 @@ class Pool:
         """Return the percentile of the other trials, for each trial; nothing if one has it all."""
         if len(self._filled) == 1:
             return []
-        edges_ms, at_most = self._merged.edges_ms, self._merged.at_most
-        return [
-            Distribution(edges_ms, at_most - trial.count_at_most(edges_ms)).percentile_ms(level)
-            for trial in self._trials
-        ]
+        return [self._percentile_without(trial, level) for trial in self._trials]
+
+    def _percentile_without(self, trial: Distribution, level: float) -> float:
+        merged = self._merged
+        rank = _nearest_rank(level, merged.total - trial.total)
+        # Among all requests, that one's rank is higher by at most the trial's requests.
+        first, last = np.searchsorted(merged.at_most, [rank, rank + trial.total])
+        edges_ms = merged.edges_ms[first : last + 1]
+        at_most = merged.at_most[first : last + 1] - trial.count_at_most(edges_ms)
+        return Distribution(edges_ms, at_most).latency_at_ms(rank)
 
     def _margin_of_share(self, latency_ms: float) -> float:
         totals = np.array([trial.total for trial in self._filled])

@@ -8,6 +8,7 @@ has the reasons. Those bare numbers are for other programs: commands read the fi
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from copy import replace
+from functools import lru_cache
 from statistics import fmean
 from typing import Any, Literal, get_args
 
@@ -40,7 +41,7 @@ from orchestration.runs.records import (
     TrialLatency,
     TrialRow,
     TrialStatus,
-    response_histogram,
+    stored_histogram,
 )
 
 ACKS = ("memory", "fsync")
@@ -491,4 +492,10 @@ def response_times(rows: Sequence[TrialRow], configuration: Configuration) -> La
         for row in rows
         if configuration.has(row) and configuration.operation in row.operations
     ]
-    return stats.merge_histograms(response_histogram(part) for part in parts)
+    return _merged(tuple(part.histograms.get("response", "") for part in parts))
+
+
+# A report needs each result twice, for a chart and for a file. Neither changes it.
+@lru_cache(maxsize=64)
+def _merged(histograms: tuple[str, ...]) -> LatencyCounts:
+    return stats.merge_histograms(map(stored_histogram, histograms))

@@ -17,6 +17,9 @@ from orchestration.runs.records import OperationRow, TrialRow, stored_histogram
 Quantity = Literal["response", "service", "send_delay", "uncorrected"]
 # A report reads the baseline's histograms once for each k, and decoding one takes milliseconds.
 _CACHED_HISTOGRAMS: Final = 2_048
+# The percentiles of one configuration are computed one after another, from a pool per quantity.
+_CACHED_POOLS: Final = 8
+_NO_REQUESTS: Final = OperationRow()
 
 
 class Pooled(NamedTuple):
@@ -38,19 +41,21 @@ def pooled(
     trials: Sequence[TrialRow], statistic: str, quantity: Quantity = "response"
 ) -> Pooled | None:
     """Return the mean, the maximum or any percentile; None if it was not recorded."""
-    filled = [row for row in trials if _requests(row, quantity)]
+    counts = tuple(_requests(row, quantity) for row in trials)
+    filled = len(counts) - counts.count(0)
     if not filled:
         return None
     level = level_of(statistic)
-    if level is None or (len(filled) == 1 and statistic in FIGURES):
-        return _from_rows(trials, statistic, quantity)
+    if level is None or (filled == 1 and statistic in FIGURES):
+        values = tuple(getattr(getattr(row, f"{quantity}_ms"), statistic) for row in trials)
+        return _from_values(values, counts, statistic)
     histograms = [
-        row.operations.get(row.operation, OperationRow()).histograms.get(quantity, "")
-        if _requests(row, quantity)
+        row.operations.get(row.operation, _NO_REQUESTS).histograms.get(quantity, "")
+        if count
         else ""
-        for row in trials
+        for row, count in zip(trials, counts, strict=True)
     ]
-    if sum(map(bool, histograms)) < len(filled):
+    if sum(map(bool, histograms)) < filled:
         return None
     return _percentile(tuple(histograms), float(level))
 
@@ -68,11 +73,15 @@ def _requests(row: TrialRow, quantity: Quantity) -> int:
     return row.uncorrected_samples if quantity == "uncorrected" else row.headline_ok
 
 
-def _from_rows(trials: Sequence[TrialRow], statistic: str, quantity: Quantity) -> Pooled | None:
-    counts = [_requests(row, quantity) for row in trials]
-    values = [getattr(getattr(row, f"{quantity}_ms"), statistic) for row in trials]
-    recorded = [value for value, count in zip(values, counts, strict=True) if count]
-    if None in recorded:
+# Every rule about a mean asks for it again, for each request name.
+@lru_cache(maxsize=_CACHED_HISTOGRAMS)
+def _from_values(
+    values: tuple[float | None, ...], counts: tuple[int, ...], statistic: str
+) -> Pooled | None:
+    """Combine the trials' own values of a statistic, given their numbers of requests."""
+    of_filled = [value for value, count in zip(values, counts, strict=True) if count]
+    recorded = [value for value in of_filled if value is not None]
+    if len(recorded) < len(of_filled):
         return None
     if statistic == "max" or len(recorded) == 1:
         return Pooled(Estimate(max(recorded), None))
@@ -85,11 +94,16 @@ def _from_rows(trials: Sequence[TrialRow], statistic: str, quantity: Quantity) -
 
 @lru_cache(maxsize=_CACHED_HISTOGRAMS)
 def _percentile(histograms: tuple[str, ...], level: float) -> Pooled | None:
-    trials = [*map(_distribution, histograms)]
-    if not any(trial.total for trial in trials):
+    pool = _pool(histograms)
+    if pool is None:
         return None
-    pool = Pool(trials)
     return Pooled(pool.percentile(level), pool.without_each_trial(level))
+
+
+@lru_cache(maxsize=_CACHED_POOLS)
+def _pool(histograms: tuple[str, ...]) -> Pool | None:
+    trials = [*map(_distribution, histograms)]
+    return Pool(trials) if any(trial.total for trial in trials) else None
 
 
 @lru_cache(maxsize=_CACHED_HISTOGRAMS)
