@@ -217,6 +217,8 @@ def _later_readings(drill: DrillRun) -> list[Revealed]:
 
 def _read_chaos(path: Path) -> Chaos:
     records = chaos_results.read(path)
+    # Only a run's own charts need these, and they are most of its memory.
+    records.parts = [replace(part, timeline={}, response_ms={}) for part in records.parts]
     return Chaos(records, chaos_results.summarise(records))
 
 
