@@ -2,7 +2,8 @@
 
 import re
 from collections.abc import Sequence
-from typing import Final
+from functools import lru_cache
+from typing import Final, NamedTuple
 
 from orchestration.config.latency_files.samples import (
     Samples,
@@ -66,6 +67,7 @@ _UNIX_EXTREMES: Final = re.compile(rf"min/avg/max\S* = ({_NUMBER})/{_NUMBER}/({_
 # A summary has other digits than the replies: Linux prints 12.3 there, and 12.345 here.
 _ROUNDING: Final = 0.05
 _WINDOWS_SUMMARY_TIMES: Final = 3
+_DIGITS_AS_ZEROS: Final = str.maketrans("123456789", "0" * 9)
 
 
 def read_ping_output(lines: Sequence[str]) -> Samples | None:
@@ -78,6 +80,25 @@ def read_ping_output(lines: Sequence[str]) -> Samples | None:
     if not (log.samples.times_ms or log.sent or log.timeouts):
         return None
     return log.checked()
+
+
+class _Form(NamedTuple):
+    """What is the same for all lines that differ only in their digits."""
+
+    is_unanswered: bool
+    host: slice
+
+
+def _form_of(line: str) -> _Form:
+    return _search_form(line.translate(_DIGITS_AS_ZEROS))
+
+
+# These searches are slow, and the 86,400 replies of a day have only a few forms.
+@lru_cache(maxsize=256)
+def _search_form(line: str) -> _Form:
+    address = _HOST.search(line)
+    host = slice(*address.span()) if address else slice(0)
+    return _Form(_UNANSWERED.search(line) is not None, host)
 
 
 class _Log:
@@ -98,7 +119,7 @@ class _Log:
         times = _PING_TIME.findall(line)
         if "DUP!" in line or "duplicate for [" in line:
             self._duplicates += 1
-        elif times and _UNANSWERED.search(line):
+        elif times and _form_of(line).is_unanswered:
             self.timeouts += 1
             self._add_other(line)
         elif len(times) == 1:
@@ -124,9 +145,7 @@ class _Log:
             self._between_replies += self._since_reply
         self._since_reply = []
         self.samples.times_ms.append(time_ms)
-        if not host and (address := _HOST.search(line)):
-            host = address[0]
-        self.samples.hosts.append(host)
+        self.samples.hosts.append(host or line[_form_of(line).host])
         if sequence := _SEQUENCE.search(line):
             self._answered.add(int(sequence[1]))
 
