@@ -15,8 +15,7 @@ import base64
 import struct
 import zlib
 from bisect import bisect_left
-from collections.abc import ItemsView, Iterable, Iterator, Mapping
-from functools import cache
+from collections.abc import ItemsView, Iterable, Iterator
 from itertools import accumulate
 from typing import Final
 
@@ -25,8 +24,6 @@ SIGNIFICANT_BITS: Final = 11
 WIDTHS: Final = 32
 END_NS: Final = 1 << (SIGNIFICANT_BITS + WIDTHS - 1)
 _BUCKETS_PER_DOUBLING: Final = 1 << (SIGNIFICANT_BITS - 1)
-_FIRST_SHARED_NS: Final = 1 << SIGNIFICANT_BITS
-_END_INDEX: Final = (WIDTHS + 1) * _BUCKETS_PER_DOUBLING
 
 # A magic number and a length. One precedes the compressed data, and another begins it.
 _FRAME: Final = struct.Struct(">II")
@@ -45,25 +42,20 @@ class LatencyCounts:
 
     __slots__ = ("_counts",)
 
-    def __init__(self, counts: Mapping[int, int] | None = None) -> None:
-        # By the bucket's index. The buckets' values all end in zero bits, so they would collide.
-        self._counts: dict[int, int] = {}
-        for value_ns, count in (counts or {}).items():
-            self.add(value_ns, count)
+    def __init__(self, counts: dict[int, int] | None = None) -> None:
+        self._counts = counts or {}
 
-    def add(self, value_ns: int, count: int = 1) -> None:
-        if value_ns < _FIRST_SHARED_NS:
-            index = value_ns
-        else:
-            shift = value_ns.bit_length() - SIGNIFICANT_BITS
-            index = shift * _BUCKETS_PER_DOUBLING + (value_ns >> shift)
+    def add(self, value_ns: int) -> None:
+        shift = value_ns.bit_length() - SIGNIFICANT_BITS
+        if shift > 0:
+            value_ns = value_ns >> shift << shift
         counts = self._counts
-        counts[index] = counts.get(index, 0) + count
+        counts[value_ns] = counts.get(value_ns, 0) + 1
 
     def add_all(self, other: LatencyCounts) -> None:
         counts = self._counts
-        for index, count in other._counts.items():
-            counts[index] = counts.get(index, 0) + count
+        for value_ns, count in other._counts.items():
+            counts[value_ns] = counts.get(value_ns, 0) + count
 
     @property
     def total(self) -> int:
@@ -71,7 +63,7 @@ class LatencyCounts:
 
     def items(self) -> ItemsView[int, int]:
         """Each bucket's lowest value, and the number of values in it."""
-        return dict(zip(map(_lowest_at, self._counts), self._counts.values(), strict=True)).items()
+        return self._counts.items()
 
     def percentiles_ns(self, percents: Iterable[float]) -> list[int]:
         """For timelines: the lowest value in each percentile's bucket; all 0 without values."""
@@ -86,15 +78,16 @@ class LatencyCounts:
 
     def _buckets_at(self, ranks: Iterable[int]) -> list[int]:
         ascending = sorted(self._counts)
-        totals = list(accumulate(self._counts[index] for index in ascending))
-        return [_lowest_at(ascending[bisect_left(totals, rank)]) if totals else 0 for rank in ranks]
+        totals = list(accumulate(self._counts[lowest_ns] for lowest_ns in ascending))
+        return [ascending[bisect_left(totals, rank)] if totals else 0 for rank in ranks]
 
     def encode(self) -> str:
         """Leaves out values for which the format has no bucket, as HdrHistogram does."""
         numbers = []
         next_index = 0
-        for index, count in sorted(self._counts.items()):
-            if 0 <= index < _END_INDEX:
+        for lowest_ns, count in sorted(self.items()):
+            if 0 <= lowest_ns < END_NS:
+                index = _index_of(lowest_ns)
                 if index > next_index:
                     numbers.append(next_index - index)
                 numbers.append(count)
@@ -106,13 +99,10 @@ class LatencyCounts:
 
 def decode_histogram(text: str) -> LatencyCounts:
     """The inverse of `LatencyCounts.encode`; ValueError for any other text."""
-    histogram = LatencyCounts()
     try:
-        buckets = _buckets_in(_decompress(base64.b64decode(text)))
-        histogram._counts.update(buckets)  # noqa: SLF001 - the format has the same indexes
+        return LatencyCounts(dict(_buckets_in(_decompress(base64.b64decode(text)))))
     except (ValueError, zlib.error) as error:
         raise ValueError(f"{text[:40]!r} is not an encoded HdrHistogram ({error})") from error
-    return histogram
 
 
 def _decompress(data: bytes) -> bytes:
@@ -128,13 +118,12 @@ def _decompress(data: bytes) -> bytes:
 
 
 def _buckets_in(packed: bytes) -> Iterator[tuple[int, int]]:
-    """Yields the index and the count of each bucket in use."""
-    index = 0
+    index, end_index = 0, _index_of(END_NS)
     for number in _unpack(packed):
-        if index >= _END_INDEX:
+        if index >= end_index:
             raise ValueError("it has too many buckets")
         if number > 0:
-            yield index, number
+            yield _lowest_at(index), number
         index += -number if number < 0 else 1
 
 
@@ -143,7 +132,11 @@ def _shift_of(value_ns: int) -> int:
     return max(value_ns.bit_length() - SIGNIFICANT_BITS, 0)
 
 
-@cache
+def _index_of(value_ns: int) -> int:
+    shift = _shift_of(value_ns)
+    return shift * _BUCKETS_PER_DOUBLING + (value_ns >> shift)
+
+
 def _lowest_at(index: int) -> int:
     shift = max(index // _BUCKETS_PER_DOUBLING - 1, 0)
     return (index - shift * _BUCKETS_PER_DOUBLING) << shift

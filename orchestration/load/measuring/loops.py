@@ -128,7 +128,6 @@ class ClosedLoop:
         self._end_ns = end_ns
         self._requests_left = requests
         self._new_users: list[User] = []
-        self._unrecorded: list[Exchange] = []
         self._pauses = self._paused_ns = 0
 
     @property
@@ -150,37 +149,21 @@ class ClosedLoop:
 
     def run(self) -> None:
         """Sends until the loop `is_done`, or has no users left."""
-        try:
-            self._send_all()
-        finally:  # also if the scenario fails
-            self.record()
-
-    def record(self) -> None:
-        """Passes ended requests on to the recorder."""
-        ended, self._unrecorded = self._unrecorded, []
-        self._recorder.take(self._client.requests_in(ended))
-
-    def _send_all(self) -> None:
         client = self._client
-        record_ns = 0
         while True:
-            if self._new_users:
-                new, self._new_users = self._new_users, []
-                for user in new:
-                    self._send(user)
+            new, self._new_users = self._new_users, []
+            for user in new:
+                self._send(user)
             if not client.in_flight and not client.finished:
                 return
-            at_ns = now_ns()
-            # A slow load does not wait for a full batch, so that listeners are told promptly.
-            if len(self._unrecorded) >= BATCH or at_ns >= record_ns:
-                self.record()
-                record_ns = at_ns + JOIN_NS
-            client.wait_for_answers(at_ns + JOIN_NS)
+            client.wait_for_answers(now_ns() + JOIN_NS)
             ended, client.finished = client.finished, []
-            self._unrecorded += ended
-            for exchange in ended:
-                exchange.user.last_end_ns = exchange.end_ns
-                self._send(exchange.user)
+            try:
+                for exchange in ended:
+                    exchange.user.last_end_ns = exchange.end_ns
+                    self._send(exchange.user)
+            finally:  # also if the scenario fails
+                self._recorder.take(client.requests_in(ended))
 
     def _send(self, user: User) -> None:
         if user.is_leaving or self.is_done:
@@ -192,7 +175,4 @@ class ClosedLoop:
         if user.last_end_ns:
             self._pauses += 1
             self._paused_ns += at_ns - user.last_end_ns
-        exchange = Exchange(request, at_ns)  # keyword arguments would slow this call
-        exchange.user = user
-        exchange.is_uncorrected = True
-        self._client.send(exchange)
+        self._client.send(Exchange(request, at_ns, is_uncorrected=True, user=user))

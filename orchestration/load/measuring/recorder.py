@@ -55,27 +55,17 @@ class Ended:
 
 
 class _Measured:
-    """One operation's requests that were due in the measured window.
+    """One operation's requests that were due in the measured window."""
 
-    A service time is in either `uncorrected` or `omitted`, so that it is recorded only once.
-    """
-
-    __slots__ = ("errors", "ok", "omitted", "response", "send_delay", "uncorrected")
+    __slots__ = ("errors", "ok", "response", "send_delay", "service", "uncorrected")
 
     def __init__(self) -> None:
         self.ok = 0
         self.errors: dict[str, int] = {}
         self.response = LatencyCounts()
+        self.service = LatencyCounts()
         self.send_delay = LatencyCounts()
         self.uncorrected = LatencyCounts()
-        self.omitted = LatencyCounts()
-
-    @property
-    def service(self) -> LatencyCounts:
-        service = LatencyCounts()
-        service.add_all(self.uncorrected)
-        service.add_all(self.omitted)
-        return service
 
 
 def _result_of(parts: Sequence[_Measured]) -> OperationResult:
@@ -178,9 +168,11 @@ class Recorder:
                 continue
             measured.ok += 1
             measured.response.add(response_ns)
+            service_ns = end_ns - exchange.start_ns
+            measured.service.add(service_ns)
             measured.send_delay.add(exchange.start_ns - intended_ns)
-            service = measured.uncorrected if exchange.is_uncorrected else measured.omitted
-            service.add(end_ns - exchange.start_ns)
+            if exchange.is_uncorrected:
+                measured.uncorrected.add(service_ns)
 
     def _counted_name(self, name: str) -> str:
         name = storable_name(name)

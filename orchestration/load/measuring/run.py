@@ -280,8 +280,6 @@ class _Measurement:
         if self._open is not None:
             self._client.read_answers()
             self._open.record()
-        else:
-            self._closed.record()
         row, ended = self._recorder.take_second(at_ns, self._client.in_flight)
         changes, self._changes = self._changes, []
         self._run.on_second(row._replace(change="; ".join(changes)), ended)

@@ -240,6 +240,8 @@ class Client(ABC):
         self._lateness_ns = TICK_NS
         # Series and partly sent requests: their next step must not wait for `MAX_UNREAD_NS`.
         self._urgent_steps = 0
+        self._reads: Sequence[int] = self._others.fds
+        self._writes: Sequence[int] = ()
 
     def make_ready(self, exchange: Exchange) -> None:  # noqa: B027 - optional
         """Prepares a request before it is due."""
@@ -368,17 +370,14 @@ class Client(ABC):
 
     def _wait(self, longest_ns: int) -> None:
         """Waits for the network; runs the other greenlets if an event is for them."""
-        ready, _, _ = select(self._others.fds, (), (), longest_ns / NS_PER_S)
-        if ready:
+        ready, _, _ = select(self._reads, self._writes, (), longest_ns / NS_PER_S)
+        if ready and ready[0] in self._others.fds:
             self._others.run()
         self.read_answers()
 
     def read_answers(self) -> None:
         """Ends the requests that have been answered, and drops closed connections."""
         self._receive()
-        self._postpone_next_read()
-
-    def _postpone_next_read(self) -> None:
         if self.has_arrival_times:
             self._next_read_ns = now_ns() + MAX_UNREAD_NS
 

@@ -33,7 +33,7 @@ from orchestration.load.sending.client import (
     now_ns,
 )
 from orchestration.load.sending.driver_clients import GreenletClient, PollingClient
-from orchestration.load.sending.watches import MAX_CONNECTIONS, Events, make_watch
+from orchestration.load.sending.watches import MAX_CONNECTIONS, make_watch
 
 _Socket: Any = gevent.monkey.get_original("socket", "socket")
 _find_addresses: Any = gevent.monkey.get_original("socket", "getaddrinfo")
@@ -68,8 +68,8 @@ class SocketClient(Client):
         self._write_quorum: int | None = None
         self._nodes: dict[str, Node] = {}
         self._watch = make_watch(self._others.fds)
+        self._reads, self._writes = self._watch.reads, self._watch.writes
         self._connections: dict[int, OpenConnection] = {}
-        self._may_have_waiting = False  # if false, no node has an operation that is `waiting`
         self._next_check_ns = 0
         # Linux records arrival times while at least one socket asks for them.
         self._timestamp_socket = open_timestamp_socket()
@@ -156,7 +156,6 @@ class SocketClient(Client):
         if not (node.idle or self._may_connect(node)):
             exchange.queued_behind = len(self._connections)
             node.waiting.append((exchange, operation, now_ns()))
-            self._may_have_waiting = True
             return
         try:
             connection = node.idle.pop() if node.idle else self._connect(node, node.addresses)
@@ -190,7 +189,6 @@ class SocketClient(Client):
             while node.waiting and (node.idle or self._may_connect(node)):
                 exchange, operation, _ = node.waiting.popleft()
                 self._ask(exchange, node, operation)
-        self._may_have_waiting = any(node.waiting for node in self._all_nodes())
 
     def _may_connect(self, node: Node) -> bool:
         has_room = len(self._connections) < MAX_CONNECTIONS
@@ -228,33 +226,20 @@ class SocketClient(Client):
         self._urgent_steps += 1
         return connection
 
-    def _wait(self, longest_ns: int) -> None:
-        has_event_for_others = self._serve(self._watch.wait(longest_ns))
-        self._postpone_next_read()
-        if has_event_for_others:
-            self._others.run()
-
     def _receive(self) -> None:
-        self._serve(self._watch.wait(0))
-
-    def _serve(self, ready: Events) -> bool:
-        """Reads or writes the sockets; returns whether an event is for the other greenlets."""
+        ready = self._watch.ready()
         if not ready:
-            return False
-        has_event_for_others = False
+            return
         since_epoch_ns = time.time_ns() - now_ns()
         for fd, _ in ready:
             connection = self._connections.get(fd)
             if connection is None:
-                # Otherwise it was dropped while an earlier connection was handled.
-                has_event_for_others |= fd in self._others.fds
-            elif connection.is_writing:
+                continue  # dropped while an earlier connection was handled
+            if connection.is_writing:
                 self._send_rest(connection)
             else:
                 self._read(connection, since_epoch_ns)
-        if self._may_have_waiting:
-            self._send_waiting()
-        return has_event_for_others
+        self._send_waiting()
 
     def _send_rest(self, connection: OpenConnection) -> None:
         """Sends what is `unsent`, now that the socket has connected or has room again."""

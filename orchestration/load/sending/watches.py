@@ -1,15 +1,12 @@
 """Tells which sockets can be read or written: with epoll, kqueue or select."""
 
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 import gevent.monkey
 
-from orchestration.load.sending.client import NS_PER_S, select
-
-type Events = list[tuple[int, int]]
-"""The file descriptors that can be read or written; the second number is epoll's."""
+from orchestration.load.sending.client import select
 
 
 def _original(name: str) -> Any:
@@ -39,14 +36,16 @@ def make_watch(fds: Iterable[int]) -> EpollWatch | KqueueWatch | SelectWatch:
 
 
 class EpollWatch:
-    """Watches any number of sockets, by their file descriptors."""
+    """Watches any number of sockets, by their file descriptors.
+
+    `select` with `reads` and `writes` wakes up for any of them.
+    """
 
     def __init__(self, fds: Iterable[int], epoll: Any) -> None:
         self._epoll = epoll
-        self._poll: Callable[[float], Events] = epoll.poll
-        self._own_fds = (epoll.fileno(),)
-        for fd in fds:
-            epoll.register(fd, _READ)
+        self._poll = epoll.poll
+        self.reads: list[int] = [*fds, epoll.fileno()]
+        self.writes: list[int] = []
 
     def add(self, fd: int) -> None:
         """Watches a new socket, which can be written once it has connected."""
@@ -64,14 +63,10 @@ class EpollWatch:
         """Must be called before the socket is closed."""
         self._epoll.unregister(fd)
 
-    def wait(self, longest_ns: int) -> Events:
-        """Returns as soon as there are events, or without any after `longest_ns`."""
-        events = self._poll(0)  # under load, this saves the call of `select`
-        if events or not longest_ns:
-            return events
-        # The timeout of epoll is in whole milliseconds.
-        readable, _, _ = select(self._own_fds, (), (), longest_ns / NS_PER_S)
-        return self._poll(0) if readable else []
+    def ready(self) -> list[tuple[int, int]]:
+        """The sockets that can be read or written now; the second number is epoll's."""
+        events: list[tuple[int, int]] = self._poll(0)
+        return events
 
     def close(self) -> None:
         self._epoll.close()
@@ -83,8 +78,8 @@ class KqueueWatch:
     def __init__(self, fds: Iterable[int], kqueue: Any) -> None:
         self._kqueue = kqueue
         self._filters: dict[int, int] = {}
-        self._others = frozenset(fds)
-        self._reads = [*self._others, kqueue.fileno()]
+        self.reads: list[int] = [*fds, kqueue.fileno()]
+        self.writes: list[int] = []
 
     def add(self, fd: int) -> None:
         self._add_filter(fd, _KQ_WRITE)
@@ -100,10 +95,8 @@ class KqueueWatch:
     def remove(self, fd: int) -> None:
         self._kqueue.control([_kevent(fd, self._filters.pop(fd), _KQ_DELETE)], 0)
 
-    def wait(self, longest_ns: int) -> Events:
-        readable, _, _ = select(self._reads, (), (), longest_ns / NS_PER_S)
-        events = [(event.ident, 0) for event in self._kqueue.control(None, len(self._filters), 0)]
-        return events + [(fd, 0) for fd in readable if fd in self._others]
+    def ready(self) -> list[tuple[int, int]]:
+        return [(event.ident, 0) for event in self._kqueue.control(None, len(self._filters), 0)]
 
     def close(self) -> None:
         self._kqueue.close()
@@ -117,26 +110,27 @@ class SelectWatch:
     """As `EpollWatch`, on Windows, for at most `MAX_CONNECTIONS` sockets."""
 
     def __init__(self, fds: Iterable[int]) -> None:
-        self._reads = [*fds]
-        self._writes: list[int] = []
+        self._others = frozenset(fds)
+        self.reads = [*fds]
+        self.writes: list[int] = []
 
     def add(self, fd: int) -> None:
-        self._writes.append(fd)
+        self.writes.append(fd)
 
     def read(self, fd: int) -> None:
-        self._writes.remove(fd)
-        self._reads.append(fd)
+        self.writes.remove(fd)
+        self.reads.append(fd)
 
     def write(self, fd: int) -> None:
-        self._reads.remove(fd)
-        self._writes.append(fd)
+        self.reads.remove(fd)
+        self.writes.append(fd)
 
     def remove(self, fd: int) -> None:
-        (self._writes if fd in self._writes else self._reads).remove(fd)
+        (self.writes if fd in self.writes else self.reads).remove(fd)
 
-    def wait(self, longest_ns: int) -> Events:
-        readable, writable, _ = select(self._reads, self._writes, (), longest_ns / NS_PER_S)
-        return [(fd, 0) for fd in (*readable, *writable)]
+    def ready(self) -> list[tuple[int, int]]:
+        readable, writable, _ = select(self.reads, self.writes, (), 0)
+        return [(fd, 0) for fd in (*readable, *writable) if fd not in self._others]
 
     def close(self) -> None:
         pass

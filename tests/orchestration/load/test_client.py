@@ -140,12 +140,6 @@ def test_address_without_a_socket_is_skipped(cases):
     assert cases["unusable_middle_address"] == {"outcome": [3, [2, 7]], "in_flight": 0}
 
 
-def test_other_greenlets_run_when_they_have_an_event(cases):
-    if "without_turns" not in cases:
-        pytest.skip("on Windows, gevent's event loop has no file descriptor")
-    assert cases["without_turns"]["outcome"] == [3, [2, 7]]
-
-
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows accepts sockets with any number")
 @pytest.mark.parametrize("cases", ["here", pytest.param("macos", marks=IMITATED)], indirect=True)
 def test_more_than_a_thousand_files_can_be_open(cases):

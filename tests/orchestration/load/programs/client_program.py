@@ -213,17 +213,6 @@ def best_lateness_ms(rate_per_s: int) -> float:
 WRITE = Write("a/b", "väl", idempotency_key="once")
 
 
-def ask_without_turns() -> dict[str, Any]:
-    """The store is a greenlet, and runs only if the client passes on the events for it."""
-    store = FakeStore(WRITTEN)
-    client = open_client("kv", store.url)
-    client._others.turn_ns = 3_600 * NS_PER_S
-    outcome = tell(client, WRITE)
-    client.close()
-    store.stop()
-    return {"outcome": outcome}
-
-
 def main() -> None:
     closed = FakeStore(b"")
     closed.stop()
@@ -261,7 +250,6 @@ def main() -> None:
     with patch.object(sockets._Socket, "getpeername", side_effect=OSError(errno.ENOTCONN, "")):
         cases["died_after_accepting"] = ask(WRITTEN, WRITE)
     if sys.platform != "win32" and sys.argv[1:] != ["windows"]:
-        cases["without_turns"] = ask_without_turns()
         cases["many_files"] = ask_with_many_open_files()
     sys.stdout.write(json.dumps(cases))
 
