@@ -286,7 +286,7 @@ class Replica:
 
     def finish_snapshot(self, position: int) -> None:
         """Notes that a snapshot is complete; it is durable after the next sync."""
-        if self.storage is not None and self.storage.hard_state.checkpointed[1] < position:
+        if self.storage is not None:
             self.storage.finish_snapshot((self.promised, position))
         self.held.advance(position)
         self.note_stable(position)

@@ -90,6 +90,9 @@ class Link(Reconnecting):
         # Set exactly while the follower is connected.
         self._catch_up: CatchUp | None = None
         self._catching_up: asyncio.Task[None] | None = None
+        # True from a fall-back until the follower confirms its snapshot. Entries in transit may
+        # make it unnecessary, but a follower with a part of it writes no checkpoints.
+        self._is_snapshot_due = False
         # True if this channel's hello said that the cluster is still to be formed.
         self._was_forming = False
         # The newest leadership check that was sent on this channel.
@@ -136,12 +139,17 @@ class Link(Reconnecting):
             return
         outbox.push(records)
         # The follower may not yet have acknowledged a snapshot that it was sent.
-        next_seq = max(self.progress.held.contiguous, catch_up.last_snapshot_seq) + 1
-        if next_seq >= log.first_seq:
+        if max(self.progress.held.contiguous, catch_up.last_snapshot_seq) + 1 >= log.first_seq:
             outbox.flush()
             return
+        logger.warning(
+            "Follower %s at %s is too slow: it is missing entries that are no longer in the log.",
+            self.progress.node_id,
+            self.url,
+        )
         # The channel stays open, because closing it would discard a snapshot that is in transit.
-        catch_up.fall_back(next_seq)
+        self._is_snapshot_due = True
+        catch_up.fall_back()
         self._continue(catch_up)
 
     @property
@@ -225,9 +233,9 @@ class Link(Reconnecting):
             raise ProtocolViolationError("an acknowledgment arrived before the welcome message")
         self.progress.acknowledged(ranges, self._owner.log.last_seq)
         if self.progress.is_learner:
-            base = self._owner.base
-            # On a slow link, the rest of the base is in transit long after its last part was sent.
-            if base is not None and self.progress.held.contiguous < base.position:
+            # An older voter acknowledges the base without waiting for its disk. So if it answers
+            # and still lacks a part, that part is in transit, perhaps long after it was sent.
+            if self.progress.is_older_voter and not self.progress.is_base_sent:
                 self.parts += 1
             self.offer_base()
         elif ranges:
@@ -236,6 +244,9 @@ class Link(Reconnecting):
     def _on_caught_up(self, message: CaughtUp) -> None:
         if not self.is_connected:
             raise ProtocolViolationError("a snapshot was confirmed before the welcome message")
+        catch_up = self._catch_up
+        if catch_up is not None and not catch_up.is_receiving_snapshot:
+            self._is_snapshot_due &= message.contiguous != catch_up.last_snapshot_seq
         held = [SeqRange(1, message.contiguous)] if message.contiguous else []
         self.progress.acknowledged(held, self._owner.log.last_seq)
         if self.progress.is_learner:
@@ -378,6 +389,8 @@ class Link(Reconnecting):
         catch_up = self._catch_up = owner.catch_up(
             progress.held, outbox, lambda: self._yield_to_clients(channel), self._on_snapshot_sent
         )
+        if self._is_snapshot_due:
+            catch_up.fall_back()
         self.is_connected = True
         self.detail = ""
         logger.info("Follower %s at %s is connected.", progress.node_id, self.url)
@@ -484,8 +497,8 @@ class CatchUp(Protocol):
     def send_next_part(self) -> bool:
         """Queues the next part of the log; returns True if that was the last."""
 
-    def fall_back(self, next_seq: int) -> None:
-        """Stops being live, because the log has dropped the next entry that the follower needs."""
+    def fall_back(self) -> None:
+        """Makes a snapshot the next thing to be sent."""
 
     async def run(self) -> None:
         """Sends what the follower is missing, no faster than it reads, until it is live."""

@@ -95,10 +95,10 @@ class CatchUp:
         self._outbox.flush()
         return self.is_live
 
-    def fall_back(self, next_seq: int) -> None:
-        """Stops being live, because the log has dropped the next entry that the follower needs."""
+    def fall_back(self) -> None:
+        """Makes a snapshot the next thing to be sent."""
         self.is_live, self.is_receiving_snapshot = False, True
-        self._next_seq = next_seq
+        self._next_seq = self._snapshots_sent = 0
         self._outbox.clear()
 
     async def run(self) -> None:
@@ -160,9 +160,9 @@ class CatchUp:
             )
         else:
             logger.log(
-                logging.INFO if self._snapshots_sent == 2 else logging.DEBUG,  # noqa: PLR2004
+                logging.INFO if self._snapshots_sent <= 2 else logging.DEBUG,  # noqa: PLR2004
                 "Follower %s is receiving the changes from position %d to %d, because the log no "
-                "longer has all entries that were written during its last snapshot transfer.",
+                "longer has all entries that were written since its last snapshot.",
                 self._outbox.node_id,
                 since,
                 position,

@@ -213,6 +213,7 @@ def use_node_protocol(config: uvicorn.Config, settings: Settings) -> None:
         config.http_protocol_class = functools.partial(NodeProtocol, guard, None)  # type: ignore[assignment]
         if config.ws_protocol_class is not None:
             config.ws_protocol_class = functools.partial(ChannelProtocol, guard)  # type: ignore[assignment]
+            config.ws_ping_interval = None  # uvicorn would not see the answers
         name, value = _keep_alive(settings)
         config.encoded_headers.append((name.encode(), value.encode()))
 

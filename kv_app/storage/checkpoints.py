@@ -75,16 +75,18 @@ class Checkpoints:
         self._loop = asyncio.get_running_loop()
         self._next_step: asyncio.Handle | None = None
 
-    def on_commit(self, entries: int, size_bytes: int) -> None:
-        """Notes that some entries have become durable."""
+    def on_commit(self, size_bytes: int) -> None:
+        """Notes that entries of some size have become durable."""
         self._margin.note(self.settled[1], size_bytes)
         if self._next_step is None:
             self._continue_soon()
             return
         # One step per iteration of the event loop has not kept up, so this commit pays for itself.
         # The log therefore stays short, however fast writes arrive.
-        while entries > 0 and (collected := self._step()):
-            entries -= collected
+        goal_bytes = self._storage.collected_bytes + size_bytes
+        while self._storage.collected_bytes < goal_bytes:
+            if not self._step():
+                return
 
     def drop(self, above: int) -> None:
         """Stops until the next commit: the entries above a position are about to be replaced."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import replace
 from typing import TYPE_CHECKING, Final
 
-from kv_app.core.log import fingerprint_of
+from kv_app.core.log import estimated_bytes, fingerprint_of
 from kv_app.core.membership import HardState, Position
 from kv_app.core.messages import Entry, Operation, RememberedWrite, Version, encode
 from kv_app.storage.records import (
@@ -144,6 +144,8 @@ class Storage:
     Attributes:
         hard_state: The node's current metadata.
         notice: What was repaired when the database was opened; empty if nothing was.
+        collected_bytes: The size of all entries that checkpoints have taken since then, as
+            ``estimated_bytes`` counts it.
     """
 
     def __init__(
@@ -155,6 +157,7 @@ class Storage:
     ) -> None:
         self.hard_state = hard_state
         self.notice = notice
+        self.collected_bytes = 0
         self._database = database
         self._new_batch = new_batch
         # True while a snapshot overwrites the versions. A checkpoint must not run then: it could
@@ -292,6 +295,7 @@ class Storage:
             ):  # a hole, whose entry is still to be written
                 break
             checkpoint.take(entry, len(value))
+            self.collected_bytes += estimated_bytes(entry)
             if taken >= entries or checkpoint.operations >= last_operation or checkpoint.is_full:
                 return False
         return True
@@ -327,9 +331,10 @@ class Storage:
         self._postpone()
 
     def finish_snapshot(self, position: Position) -> None:
-        """Moves the checkpoint to a snapshot's position."""
+        """Moves the checkpoint to a snapshot's position, unless it is already there."""
         self._is_installing, self._checkpoint = False, None
-        self._move_checkpoint(position, position)
+        if self.hard_state.checkpointed[1] < position[1]:
+            self._move_checkpoint(position, position)
 
     def forget_remembered(self, below: Position) -> None:
         """Deletes the idempotency keys of entries below a position."""

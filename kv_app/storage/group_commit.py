@@ -168,7 +168,7 @@ class GroupCommit:
         for done in waiting:
             done()
         added_bytes, self._added_bytes = self._added_bytes, 0
-        self.checkpoints.on_commit(len(entries), added_bytes)
+        self.checkpoints.on_commit(added_bytes)
 
 
 def _size_bytes(entries: Sequence[EncodedEntry]) -> int:

@@ -2,7 +2,7 @@
 
 The speed of a virtual machine changes from second to second by more than most optimizations gain.
 In short slices, all candidates meet the same changes. The pauses distort latency and throughput,
-but not the CPU time per request.
+but not the CPU time per request. If this process is killed, a suspended candidate stays behind.
 """
 
 import itertools

@@ -52,6 +52,12 @@ def test_failed_command_is_not_timed(tmp_path, monkeypatch):
         run_jobs([Job("check", "check missing.jsonl")], (1,), tmp_path, monkeypatch)
 
 
+def test_crash_is_not_taken_for_a_report_of_lost_writes(tmp_path):
+    (tmp_path / "click.py").write_text("raise ImportError")
+    with pytest.raises(SystemExit, match="exited with code"):
+        measure.usage_of(["report"], tmp_path)
+
+
 def test_peak_memory_is_not_that_of_the_benchmark(tmp_path):
     ballast = b"x" * 300 * measure.BYTES_PER_MB
     assert measure.usage_of(["--version"], tmp_path).peak_mb < len(ballast) / measure.BYTES_PER_MB

@@ -1,10 +1,12 @@
 """Recovery over slow links and with large entries. Channels time out after one second here."""
 
+import asyncio
 import logging
 
 import pytest
 
 from kv_app.core.log import estimated_bytes
+from kv_app.errors import OutbidError
 from kv_app.failover import promoter
 from kv_app.storage import checkpoints
 from tests.simulation.history import KEYS
@@ -63,6 +65,49 @@ def test_snapshot_in_transit_is_not_lost_when_the_log_moves_on(caplog):
 
     with caplog.at_level(logging.INFO, logger="kv_app"):
         play(script, followers=2, write_quorum=1, log_entries=2, max_delay_ms=2.0)
+
+
+def test_interrupted_snapshot_is_repeated_although_the_entries_have_arrived():
+    """A follower that kept a part of it would never write a checkpoint again."""
+
+    async def script(sim):
+        network, link = sim.cluster.network, sim.leader.links[1]
+        storage = sim.node(2).replica.storage
+        network.window = 8
+        network.bytes_per_s[sim.host(2).url] = BYTES_PER_S / 20
+        while not link.is_receiving_snapshot:
+            await sim.put(sim.node(0), KEYS[0], f"{sim.leader.stable_seq}")
+        await sim.moment(lambda: storage._is_installing)
+        assert sim.node(2).replica.held.contiguous >= sim.leader.log.first_seq
+        network.bytes_per_s.clear()
+        network.cut(sim.host(2).url)
+        await sim.pause()
+        await sim.ready()
+        for number in range(100):
+            await sim.put(sim.node(0), KEYS[number % len(KEYS)], f"later {number}")
+        await sim.pause()
+        assert len(list(storage.entries())) < 20
+
+    play(script, followers=2, write_quorum=1, log_entries=20)
+
+
+def test_epoch_is_abandoned_in_time_although_a_learner_with_a_hung_disk_answers():
+    async def script(sim):
+        await sim.put(sim.node(0), KEYS[0], "v")
+        await sim.pause()
+        sim.host(0).crash(wiped=False)
+        sim.host(3).crash(wiped=True)
+        sim.host(3).start()
+        sim.host(3)._syncs.is_dead = True
+        promotion = asyncio.create_task(sim.promote(1))
+        await sim.moment(lambda: sim.node(1).pending_leader is not None)
+        for number in (2, 4):
+            sim.host(number).crash(wiped=False)
+        await sim.until(promotion.done, 3 * promoter.OPEN_TIMEOUT_S)
+        assert isinstance(promotion.result(), OutbidError)
+        sim.host(3).crash(wiped=False)
+
+    play(script, followers=4, write_quorum=2)
 
 
 def test_follower_whose_link_stops_during_a_snapshot_is_declared_silent():

@@ -18,8 +18,8 @@ FACTORS = (1, 10, 100)
 SEEDS = {"input": 1, "other": 2}
 USAGE_PROGRAM = Path(__file__).with_name("usage.py")
 BYTES_PER_MB = 1_000_000
-# A drill that lost writes and a memo without a recommendation are results too.
-RESULT_CODES = (ExitCode.OK, ExitCode.VIOLATED, ExitCode.BREACHED)
+# A missed limit and a memo without a recommendation are results too.
+RESULT_CODES = (ExitCode.OK, ExitCode.BREACHED)
 
 
 class Usage(NamedTuple):
@@ -99,7 +99,10 @@ def usage_of(arguments: Sequence[str], folder: Path) -> Usage:
         check=True,
     )
     exit_code, cpu_s, peak_bytes = done.stdout.split()
-    if int(exit_code) not in RESULT_CODES:
+    # Generated failovers lose writes. But Python exits with the same code if it cannot start.
+    has_crashed = "Traceback" in done.stderr
+    is_loss = int(exit_code) == ExitCode.VIOLATED and arguments[0] != "check" and not has_crashed
+    if int(exit_code) not in RESULT_CODES and not is_loss:
         command = " ".join(arguments)
         raise SystemExit(f"quorumeter {command} exited with code {exit_code}:\n{done.stderr}")
     return Usage(float(cpu_s), int(peak_bytes) / BYTES_PER_MB)

@@ -97,6 +97,15 @@ def test_settled_entries_are_recovered_within_the_limits_of_the_log(folder):
     assert recovered.state.read("k").seq == 98
 
 
+def test_committed_entry_above_a_hole_is_recovered_as_unsettled(folder):
+    with opened(folder) as storage:
+        storage.note_stable((1, 3))
+        append(storage, put(1, "settled", key="k"), put(3, "above a hole", key="k"))
+        state = recover(storage, 10).state
+    state.revert_uncommitted()
+    assert state.values() == {"k": "settled"}
+
+
 async def test_log_on_disk_stays_short_although_each_process_writes_little(folder, monkeypatch):
     """The entries that a node finds count toward the margin."""
     monkeypatch.setattr(checkpoints, "MARGIN_BYTES", 10 * ENTRY_BYTES)

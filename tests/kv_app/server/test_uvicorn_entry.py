@@ -96,6 +96,7 @@ def test_channels_use_the_nodes_own_protocol():
     config = uvicorn.Config(TARGET, log_config=None)
     config.load()
     assert cast("Any", config.ws_protocol_class).func is ChannelProtocol
+    assert config.ws_ping_interval is None  # unanswered pings would close each channel
 
 
 def test_uvicorn_that_is_to_open_no_websocket_ignores_the_wish_for_one():

@@ -58,7 +58,7 @@ class Log:
         self.last_seq += count
         append(self.storage, *entries)
         self.checkpoints.settled = (1, self.last_seq)
-        self.checkpoints.on_commit(count, sum(map(estimated_bytes, entries)))
+        self.checkpoints.on_commit(sum(map(estimated_bytes, entries)))
 
     @property
     def size_bytes(self):
@@ -102,6 +102,25 @@ async def test_long_log_is_checkpointed_in_steps():
         turns += 1
         assert log.storage.collected_seq < turns * database.CHECKPOINT_STEP
         await asyncio.sleep(0)
+
+
+@pytest.mark.usefixtures("small")
+async def test_small_writes_do_not_pay_for_as_many_large_ones():
+    log = Log()
+    log.commit(SHAPES["batches"], count=100)
+    log.commit(count=20)
+    assert log.storage.collected_seq == 2
+
+
+@pytest.mark.usefixtures("small")
+async def test_new_log_gets_a_margin_of_its_own():
+    log = Log()
+    log.commit(count=100)
+    log.checkpoints.drop(0)
+    log.checkpoints.settled = (2, 100)
+    log.checkpoints.on_commit(1)
+    await asyncio.sleep(0)
+    assert log.storage.collected_seq == 0
 
 
 @pytest.mark.usefixtures("small")

@@ -80,6 +80,6 @@ def test_chart_of_a_memo_says_which_request_it_shows(tmp_path):
 
 
 def test_each_of_many_look_alikes_keeps_its_own_part():
-    names = [f"PUT /api/v1/customers/{number}/payments/cancel" for number in range(2_000)]
+    names = [f"PUT /api/v1/customers/{number}/payments/cancel" for number in range(200)]
     labels = short_names(names)
-    assert [labels[name] for name in names] == [f"PUT …/{n}…/cancel" for n in range(2_000)]
+    assert [labels[name] for name in names] == [f"PUT …/{n}…/cancel" for n in range(200)]

@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from orchestration.cli.command import Command
 from orchestration.cli.main import cli
 from orchestration.system.batch_work import batch_work
 
@@ -22,6 +23,12 @@ def test_settings_apply_only_within_the_context(users_value, used, monkeypatch):
         assert gc.get_threshold()[0] > thresholds[0]
     assert os.environ.get(THREADS) == users_value
     assert gc.get_threshold() == thresholds
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_command_has_the_settings_only_if_it_is_batch_work(*, is_batch):
+    command = Command("probe", examples={}, is_batch=is_batch, callback=gc.get_threshold)
+    assert (command.main([], standalone_mode=False) != gc.get_threshold()) is is_batch
 
 
 def test_only_commands_that_start_no_process_are_batch_work():
