@@ -52,6 +52,7 @@ from kv_app.errors import OutbidError, ProtocolViolationError
 from kv_app.failover.outcome import NewEpoch, PromotionRequest, PromotionResult
 from kv_app.failover.responder import Responder
 from kv_app.failover.survey import NOTHING_CHANGED, Survey, require, take_survey, too_few
+from kv_app.failover.unlogged import log_unlogged
 from kv_app.replica.rebase import rebase
 from kv_app.replica.snapshot import SnapshotReader
 from kv_app.replica.staging import StagedLog
@@ -237,7 +238,10 @@ class _Attempt:
                 "A node sent fewer entries than it had reported, so the merged log is complete "
                 f"only up to position {staged.held.contiguous} of {merged.position}. Try again."
             )
-        base = self._base(seals, merged.position)
+        position = merged.position
+        if not seals.seal_quorum.is_sufficient:
+            position += log_unlogged(self._replica, staged, promise.epoch)
+        base = self._base(seals, position)
         # There is no ``await`` since the last ``_check_own``, so the promise still holds.
         rebase(self._replica, staged, base, promise, merged.stable, cluster_id=seals.cluster_id)
         is_blank = seals.own_url not in seals.seal_quorum.voters

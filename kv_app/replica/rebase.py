@@ -41,9 +41,10 @@ def rebase(
     """
     if cluster_id is not None:
         replica.hard_state = replace(replica.hard_state, cluster_id=cluster_id)
-    if staged.snapshot is None and staged.keep < replica.settled_seq:
+    is_anew = replica.base_epoch < record.forced and not staged.keep
+    if staged.snapshot is None and (is_anew or staged.keep < replica.settled_seq):
         # None of the old contents can stay: a forced epoch may be missing even committed entries,
-        # and a learner's log did not begin with a base.
+        # or what an unfinished snapshot has left. And a learner's log did not begin with a base.
         staged.begin_snapshot()
     dropped = _dropped(replica, staged, record)
     if dropped:

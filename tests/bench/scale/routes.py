@@ -107,7 +107,7 @@ class Store:
             )
 
     def up(self) -> None:
-        self.run(f"up --followers 2 --k 1 --data-dir {self.data_dir.name}")
+        self.run(f"up --followers 2 --k 1 --delay 0:0 --data-dir {self.data_dir.name}")
 
     def processes(self) -> dict[str, psutil.Process]:
         """Return the running nodes, by name."""
