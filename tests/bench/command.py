@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.bench.tree import ROOT, Tree
 
-# Exit code 2 means that the run finished but withheld some results. The others are still usable.
-FINISHED_CODES = (0, 2)
+# With exit code 2 the run withheld some results, and with 99 it missed a limit. Both have results.
+FINISHED_CODES = (0, 2, 99)
 
 
 def run_quorumeter(
