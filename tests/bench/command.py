@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.bench.tree import ROOT, Tree
 
-# With exit code 2 the run withheld some results, and with 99 it missed a limit. Both have results.
-FINISHED_CODES = (0, 2, 99)
+# Exit code 2 means that the run finished but withheld some results. The others are still usable.
+FINISHED_CODES = (0, 2)
 
 
 def run_quorumeter(
@@ -16,6 +16,7 @@ def run_quorumeter(
     options: Mapping[str, object],
     out: Path,
     environment: Mapping[str, str] | None = None,
+    finished_codes: tuple[int, ...] = FINISHED_CODES,
 ) -> Path:
     """Run a command that creates one run under ``out``, and return the run's folder.
 
@@ -37,6 +38,6 @@ def run_quorumeter(
     )
     # The layout under `out` differs between versions, and includes a link to the latest run.
     runs = {path.resolve().parent for path in out.rglob("manifest.json")}
-    if done.returncode not in FINISHED_CODES or len(runs) != 1:
+    if done.returncode not in finished_codes or len(runs) != 1:
         raise SystemExit(f"quorumeter {command} exited with code {done.returncode}:\n{done.stderr}")
     return runs.pop()

@@ -10,7 +10,8 @@ import time
 from collections import defaultdict
 from typing import Any
 
-from tests.bench.command import run_quorumeter
+from orchestration.errors import ExitCode
+from tests.bench.command import FINISHED_CODES, run_quorumeter
 from tests.bench.part import Bench, new_table
 from tests.bench.store import run_store
 from tests.bench.workload import puts, write_requests
@@ -86,5 +87,7 @@ def _search(bench: Bench) -> list[dict[str, Any]]:
     quorums = ",".join(map(str, WRITE_QUORUMS))
     options = {"followers": FOLLOWERS, "k": quorums, "delay": 0, "slo": SLO}
     with bench.fresh_folder() as folder:
-        run = run_quorumeter("saturate", options, folder / "reports")
+        # A search that meets the SLO at no rate has a result too, which misses the target.
+        codes = (*FINISHED_CODES, ExitCode.BREACHED)
+        run = run_quorumeter("saturate", options, folder / "reports", finished_codes=codes)
         return list(json.loads((run / "saturation.json").read_bytes())["results"])
