@@ -7,12 +7,28 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.both_pages import BothPages
 from tests.browser.live_page import press
 from tests.cluster.tool import Tool
 from tests.cluster.web import await_row, playing
 
 NAME = "key-value store"
 LAPTOP = {"width": 1366, "height": 768}
+ENDLESS_START = """
+import time
+from locust import User, events, task
+
+@events.test_start.add_listener
+def prepare(**_):
+    while True:
+        events.request.fire(request_type="SQL", name="seed", response_time=1, response_length=0)
+        time.sleep(0.1)
+
+class NeverStarted(User):
+    @task
+    def nothing(self):
+        pass
+"""
 
 
 @pytest.fixture(scope="module")
@@ -93,6 +109,50 @@ def test_new_test_shows_users_and_start_and_a_closed_loop_can_edit_its_users(web
     page.get_by_role("button", name="Start").click()
     web.until(lambda state: state["chosen"]["load"] == "1 client")
     assert open_edit(page) == ["userCount", "spawnRate", "writeQuorum"]
+
+
+def assert_form_outlasts_polls(page):
+    for route in ("stats/requests", "running-load") * 2:
+        with page.expect_response(f"**/{route}"):
+            pass
+    assert page.get_by_role("button", name="Update").is_visible()
+
+
+@pytest.mark.parametrize("route", ["stats/requests", "running-load"])
+def test_late_response_from_before_a_start_does_not_close_edit(web, new_page, route):
+    pages = BothPages(page := new_page(str(web.base_url), viewport=LAPTOP))
+    held = []
+
+    def hold_first_of_a_stopped_load(request):
+        response = request.fetch()
+        if not held and '"stopped"' in response.text():
+            held.append((request, response))
+            page.evaluate("window.isHeld = true")
+        else:
+            request.fulfill(response=response)
+
+    page.route(f"**/{route}", hold_first_of_a_stopped_load)
+    pages.button("Stop").click()
+    page.wait_for_function("window.isHeld")
+    pages.open_form("New")
+    pages.submit()
+    open_edit(page)
+    ((request, response),) = held
+    request.fulfill(response=response)
+    assert_form_outlasts_polls(page)
+    page.unroute_all(behavior="wait")
+
+
+def test_edit_stays_open_while_the_locustfile_prepares_its_test(new_page, tmp_path):
+    """Until then, Locust's statistics report the state from before the start."""
+    (locustfile := tmp_path / "locustfile.py").write_text(ENDLESS_START)
+    tool = Tool(tmp_path)
+    with playing(tool, "--followers", "1", "-f", locustfile) as web:
+        page = new_page(str(web.base_url), viewport=LAPTOP)
+        BothPages(page).submit()
+        open_edit(page)
+        assert_form_outlasts_polls(page)
+    tool.assert_nothing_left()
 
 
 @pytest.mark.parametrize("system", ["light", "dark"])

@@ -7,12 +7,24 @@
   const currentForm = () => document.querySelector('form:has([name=userCount])');
   const isEdit = form => !form.elements.host;
   const typedIn = new WeakSet();
-  let store, fittedForm;
+  let store, fittedForm, isShared = false;
+  // The requests for the load are numbered. Responses up to `outdated` must not be shown.
+  let asked = 0, outdated = 0;
   addEventListener('input', ({ target }) => typedIn.add(target), { capture: true });
 
+  // Locust's statistics name a state too, but it can predate a start, and would close Edit.
+  function withoutStateOfStatistics(action) {
+    if (!isShared || action.type !== 'swarm/setSwarm') return action;
+    const { state, ...others } = action.payload;
+    return 'workerCount' in others ? { ...action, payload: others } : action;
+  }
+
   // Redux offers its store to developer tools through this function.
-  window.__REDUX_DEVTOOLS_EXTENSION_COMPOSE__ = () => (...enhancers) => createStore => (...args) =>
-    store = enhancers.reduceRight((create, enhance) => enhance(create), createStore)(...args);
+  window.__REDUX_DEVTOOLS_EXTENSION_COMPOSE__ = () => (...enhancers) => createStore => {
+    const create = enhancers.reduceRight((inner, enhance) => enhance(inner), createStore);
+    return (reduce, ...more) =>
+      store = create((state, action) => reduce(state, withoutStateOfStatistics(action)), ...more);
+  };
 
   function setSwarm(values) {
     const { swarm } = store.getState();
@@ -38,7 +50,11 @@
   }
 
   async function follow() {
+    const number = ++asked;
     const load = await (await locustsFetch('running-load')).json();
+    isShared = Boolean(load.shared);
+    if (number <= outdated) return load;
+    outdated = number;
     const form = currentForm(), formerHost = store.getState().swarm.host;
     if (load.shared) setSwarm(load.shared);
     const host = form?.elements.host, presentHost = store.getState().swarm.host;
@@ -81,6 +97,7 @@
   window.fetch = async (request, ...more) => {
     const form = currentForm(), route = request.url?.split('/').at(-1);
     const response = await locustsFetch(request, ...more);
+    if (route === 'swarm' || route === 'stop') outdated = asked;
     // The button Stop stays disabled until the page has shown the load as stopped.
     if (route === 'stop' && response.ok) setSwarm({ state: 'stopped' });
     if (route !== 'swarm' || !form || !isEdit(form)) return response;
