@@ -14,6 +14,7 @@ import logging
 import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -52,7 +53,7 @@ from kv_app.errors import OutbidError, ProtocolViolationError
 from kv_app.failover.outcome import NewEpoch, PromotionRequest, PromotionResult
 from kv_app.failover.responder import Responder
 from kv_app.failover.survey import NOTHING_CHANGED, Survey, require, take_survey, too_few
-from kv_app.failover.unlogged import log_unlogged
+from kv_app.failover.unlogged import is_ahead_of_log, log_unlogged, stage_own_state
 from kv_app.replica.rebase import rebase
 from kv_app.replica.snapshot import SnapshotReader
 from kv_app.replica.staging import StagedLog
@@ -222,9 +223,13 @@ class _Attempt:
         staged = self._stage(seals.base)
         merged = plan_merge(sources, staged.held)
         self._check_holes(seals.seal_quorum, merged)
-        fetcher = Fetcher(self._peers, promise, lambda: self._check_own(promise))
-        await fetcher.fetch(sources, merged, staged)
-        self._check_own(promise)
+        check_promise = partial(self._check_own, promise)
+        await Fetcher(self._peers, promise, check_promise).fetch(sources, merged, staged)
+        check_promise()
+        is_forced = not seals.seal_quorum.is_sufficient
+        keeps_own_state = staged.snapshot is None and self._has_usable_log(seals.base)
+        if is_forced and keeps_own_state and is_ahead_of_log(self._replica):
+            await stage_own_state(self._replica, staged, check_promise)
         # A log has no holes, so a no-op fills each position that no sealed node holds. Unless the
         # promotion is forced, no acknowledged write was there: a sealed node would hold it.
         staged.take(
@@ -239,10 +244,10 @@ class _Attempt:
                 f"only up to position {staged.held.contiguous} of {merged.position}. Try again."
             )
         position = merged.position
-        if not seals.seal_quorum.is_sufficient:
-            position += log_unlogged(self._replica, staged, promise.epoch)
+        if is_forced:
+            position += log_unlogged(staged, promise.epoch)
         base = self._base(seals, position)
-        # There is no ``await`` since the last ``_check_own``, so the promise still holds.
+        # There is no ``await`` since the last ``check_promise``, so the promise still holds.
         rebase(self._replica, staged, base, promise, merged.stable, cluster_id=seals.cluster_id)
         is_blank = seals.own_url not in seals.seal_quorum.voters
         return NewEpoch(base, promise, is_blank, _result(seals, base, merged))
@@ -263,19 +268,20 @@ class _Attempt:
                 f"{', '.join(seal_quorum.missing) or 'the data'}, or increase LOG_ENTRIES.",
             )
 
+    def _has_usable_log(self, newest: BaseRecord) -> bool:
+        """A forced epoch may be missing any entry of an older log, even a committed one."""
+        own = self._replica.hard_state.base
+        return own is not None and own.epoch >= newest.forced
+
     def _stage(self, newest: BaseRecord) -> StagedLog:
         """Begins the merged log with those of this node's entries that belong to it."""
         replica = self._replica
-        own = replica.hard_state.base
-        if own is None or own.epoch < newest.forced:
-            # A forced epoch may be missing entries that were committed before it, and this node's
-            # log is older than that epoch. None of its entries is guaranteed to belong to the
-            # merged log.
+        if not self._has_usable_log(newest):
             return replica.stage(0)
         # Committed entries are the same in every later epoch. Those above may differ, unless this
         # node's log began with the same base.
         staged = replica.stage(replica.settled_seq)
-        if own.epoch == newest.epoch:
+        if replica.base_epoch == newest.epoch:
             staged.take(replica.log.above(replica.settled_seq))
         return staged
 

@@ -72,20 +72,24 @@ def _dropped(replica: Replica, staged: StagedLog, record: BaseRecord) -> list[En
     """Returns the replica's entries that are missing from the new log, ascending.
 
     Committed entries are in every later epoch, so only those above ``settled_seq`` can be missing.
-    A forced epoch, however, may be missing any entry. Old versions whose entries the log has
-    dropped then count too, and an entry is reconstructed from each.
+    A forced epoch, however, may be missing any entry. Versions whose entries the log has dropped
+    or not yet received then count too, and an entry is reconstructed from each.
     """
     is_forced = replica.base_epoch < record.forced
     # Without a snapshot, the new log keeps everything that the old one has dropped.
-    older = _older(replica) if is_forced and staged.snapshot is not None else ()
+    snapshot = staged.snapshot
+    unlogged = _unlogged(replica, snapshot) if is_forced and snapshot is not None else ()
     held = replica.log.above(0 if is_forced else replica.settled_seq)
-    missing = (entry for entry in chain(older, held) if not staged.shows(entry, record))
+    missing = (entry for entry in chain(unlogged, held) if not staged.shows(entry, record))
     return sorted(missing, key=lambda entry: entry.seq)
 
 
-def _older(replica: Replica) -> Iterator[Entry]:
-    """Yields an entry for each version whose own entry the log has dropped."""
-    for key, version in replica.state.older(replica.log.last_dropped_seq):
+def _unlogged(replica: Replica, snapshot: StagedSnapshot) -> Iterator[Entry]:
+    """Yields an entry for each version that neither the log nor the snapshot has."""
+    for key, version in replica.state.versions():
+        new = snapshot.state.read(key)
+        if replica.log.get(version.seq) is not None or (new and new.value == version.value):
+            continue
         operation = Operation.DELETE if version.value is None else Operation.PUT
         yield Entry(version.epoch, version.seq, operation, key, version.value, None)
 
@@ -147,7 +151,7 @@ def _replace_all(
     replica.state, replica.idempotency = snapshot.state, snapshot.idempotency
     replica.log = EntryLog(settings.log_entries, settings.log_bytes)
     replica.log.last_dropped_seq = snapshot.position
-    replica.held = HeldPositions(snapshot.position)
+    replica.held, replica.removed_seq = HeldPositions(snapshot.position), 0
 
 
 def _encoded(entries: Iterable[Entry]) -> Iterator[tuple[int, int, bytes]]:

@@ -42,6 +42,7 @@ class Replica:
             may be missing some of it.
         settled_seq: The replica holds everything at or below, and knows that it is committed. So
             these entries are the same in all later epochs.
+        removed_seq: The position of the last snapshot that has removed keys; 0 if none has.
         group_commit: Writes entries to disk and syncs many at once; None in memory mode.
     """
 
@@ -109,6 +110,7 @@ class Replica:
         self.state, self.held = recovered.state, recovered.held
         self.idempotency, self.log = recovered.idempotency, recovered.log
         self.stable_seq, self.settled_seq = 0, self.log.last_dropped_seq
+        self.removed_seq = 0
         if storage is not None:
             self.note_stable(storage.hard_state.stable[1])
         return recovered
@@ -274,7 +276,10 @@ class Replica:
     def drop_missing(self, bucket: int, present: set[str], position: int) -> None:
         """Removes the keys from a bucket that a full snapshot does not have."""
         dropped = self.state.drop_missing(bucket, present, position)
-        if self.storage is not None and dropped:
+        if not dropped:
+            return
+        self.removed_seq = position
+        if self.storage is not None:
             self.storage.install((), dropped)
 
     def restore(self, writes: list[RememberedWrite]) -> None:

@@ -184,11 +184,11 @@ class State:
             if version.value is not None and key != CONFIG_KEY
         }
 
-    def older(self, seq: int) -> Iterator[tuple[str, Version]]:
-        """Yields the keys whose newest version is at or below a position, with that version."""
+    def versions(self) -> Iterator[tuple[str, Version]]:
+        """Yields each key with its newest version, deletions included."""
         for versions in self._buckets:
             for key, version in versions.items():
-                if version.seq <= seq and key != CONFIG_KEY:
+                if key != CONFIG_KEY:
                     yield key, version
 
     @property

@@ -49,6 +49,7 @@ from tests.simulation.network import Network, SimulatedPeers
 from tests.simulation.virtual_loop import Clock, VirtualLoop, VirtualTimer
 
 HEAL_S = 60.0
+BUCKETS = 4
 # Expensive checks run at this interval, in steps.
 DEEP_CHECK_EVERY = 8
 # The number of recent writes that are candidates for a retry.
@@ -281,9 +282,9 @@ class Cluster:
                 (checkpoints, "MARGIN_BYTES", 4 * ENTRY_BYTES),
                 (database, "MAX_KEYS", 2),
                 (digests, "MAX_LEFT_OUT", 3),
-                (state, "BUCKETS", 4),
-                (snapshot, "BUCKETS", 4),
-                (catch_up, "BUCKETS", 4),
+                (state, "BUCKETS", BUCKETS),
+                (snapshot, "BUCKETS", BUCKETS),
+                (catch_up, "BUCKETS", BUCKETS),
                 (catch_up, "BYTES_PER_STEP", 1),
                 (secrets, "token_hex", lambda size: f"{source.getrandbits(8 * size):x}"),
                 *self._leader_hooks(),

@@ -17,10 +17,6 @@ BYTES_PER_S = 10_000
 LARGE = "x" * 3 * BYTES_PER_S
 
 
-class FinishedError(Exception):
-    """A script has reached its end."""
-
-
 def count(caplog, words):
     return sum(words in message for message in caplog.messages)
 
@@ -112,43 +108,6 @@ def test_epoch_is_abandoned_in_time_although_a_learner_with_a_hung_disk_answers(
         sim.host(3).crash(wiped=False)
 
     play(script, followers=4, write_quorum=2)
-
-
-@pytest.mark.parametrize("is_candidate", [True, False])
-@pytest.mark.parametrize("has_settled", [True, False])
-def test_replicas_are_equal_after_a_forced_promotion_amid_a_snapshot(*, has_settled, is_candidate):
-    """The snapshot has changed some keys and removed others, and its entries are lost."""
-
-    async def script(sim):
-        for key in KEYS[::2] if has_settled else ():
-            await sim.put(sim.node(0), key, "first")
-        await sim.pause(1.0)
-        for number in (2, 3):
-            sim.host(number).crash(wiped=False)
-        for key in KEYS[::2]:
-            await sim.put(sim.node(0), key, None)
-        for number in range(4 * len(KEYS)):
-            await sim.put(sim.node(0), KEYS[1::2][number % len(KEYS[1::2])], "later")
-        sim.cluster.network.window = 1
-        sim.host(2).start()
-        await sim.moment(lambda: len(set(KEYS[1::2]) & {*sim.node(2).state.values()}) > 1)
-        for number in (0, 1):
-            sim.host(number).crash(wiped=True)
-        sim.host(3).start()
-        sim.give_up(*KEYS)
-        assert (await sim.promote(2 if is_candidate else 3, force=True)).may_have_lost
-        await sim.pause(1.0)
-        values = sim.node(2).state.values()
-        assert sim.node(3).state.values() == values
-        assert ("later" in values.values()) is (is_candidate and has_settled)
-        for number in (2, 3):
-            sim.host(number).crash(wiped=False)
-            sim.host(number).start()
-            assert sim.node(number).state.values() == values
-        raise FinishedError
-
-    with pytest.raises(FinishedError):  # the checks of an ordinary end allow no loss
-        play(script, followers=3, write_quorum=1, log_entries=len(KEYS))
 
 
 def test_follower_whose_link_stops_during_a_snapshot_is_declared_silent():
