@@ -29,6 +29,23 @@ class NeverStarted(User):
     def nothing(self):
         pass
 """
+HELD_STOP = """
+import time
+from pathlib import Path
+from locust import HttpUser, constant, events, task
+
+@events.test_stop.add_listener
+def tidy(**_):
+    while not Path(__file__).with_name("may-stop").exists():
+        time.sleep(0.05)
+
+class Reader(HttpUser):
+    wait_time = constant(0.1)
+
+    @task
+    def read(self):
+        self.client.get("/health")
+"""
 
 
 @pytest.fixture(scope="module")
@@ -153,6 +170,32 @@ def test_edit_stays_open_while_the_locustfile_prepares_its_test(new_page, tmp_pa
         open_edit(page)
         assert_form_outlasts_polls(page)
     tool.assert_nothing_left()
+
+
+def test_edit_stays_open_while_users_restart_for_a_new_leader(new_page, tmp_path):
+    (locustfile := tmp_path / "locustfile.py").write_text(HELD_STOP)
+    tool = Tool(tmp_path)
+    with playing(tool, "--followers", "2", "-f", locustfile) as web:
+        pages = BothPages(page := new_page(str(web.base_url), viewport=LAPTOP))
+        pages.submit()
+        open_edit(page)
+        web.click("lead", "follower1")
+        try:
+            expect(pages.header("Status")).to_have_text("paused")
+        finally:
+            (tmp_path / "may-stop").touch()
+        expect(pages.header("Status")).to_have_text("running")
+        assert_form_outlasts_polls(page)
+    tool.assert_nothing_left()
+
+
+def test_status_recovers_from_a_request_that_is_never_answered(web, new_page):
+    pages = BothPages(page := new_page(str(web.base_url), viewport=LAPTOP))
+    expect(pages.header("Status")).to_have_text("running")
+    page.route("**/running-load", lambda _: page.evaluate("window.isHeld = true"), times=1)
+    page.wait_for_function("window.isHeld")
+    web.click("load", "0")
+    expect(pages.header("Status")).to_have_text("stopped")
 
 
 @pytest.mark.parametrize("system", ["light", "dark"])

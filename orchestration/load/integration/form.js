@@ -1,7 +1,7 @@
 // Makes Locust's page show the present load. By itself, it shows what this browser sent last, and
 // stops asking once it has seen a load stop. `Fields` in web_form.py describes the data.
 {
-  const FOLLOW_MS = 1000;
+  const FOLLOW_MS = 1000, TIMEOUT_MS = 10_000;
   const camelCase = name => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
   const locustsFetch = window.fetch.bind(window);
   const currentForm = () => document.querySelector('form:has([name=userCount])');
@@ -51,7 +51,8 @@
 
   async function follow() {
     const number = ++asked;
-    const load = await (await locustsFetch('running-load')).json();
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    const load = await (await locustsFetch('running-load', { signal })).json();
     isShared = Boolean(load.shared);
     if (number <= outdated) return load;
     outdated = number;

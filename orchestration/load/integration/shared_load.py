@@ -31,8 +31,10 @@ from orchestration.load.integration import cluster_page, web_form
 from orchestration.load.integration.quorum_rows import QuorumRows
 
 REPORT_S = 0.2
-# For how long a page waits for a restart to end, so as not to show it as a stop.
+# For how long a page waits for a restart to end, so as not to show a short one at all.
 RESTART_S = 1.0
+# Not one of Locust's states. Its page would close Edit if the state were "stopped".
+STATE_PAUSED = "paused"
 # For how long an order waits for users to start. A locustfile may take longer.
 START_TIMEOUT_S = 5.0
 STOP_TIMEOUT_S = 10.0
@@ -145,6 +147,12 @@ class SharedLoad:
     def _is_on(self) -> bool:
         has_users = self._runner.state in {STATE_SPAWNING, STATE_RUNNING, STATE_CLEANUP}
         return has_users or self._is_starting or self._is_stopping
+
+    @property
+    def _shown_state(self) -> str:
+        if self._is_paused:
+            return STATE_PAUSED
+        return STATE_SPAWNING if self._is_starting else self._runner.state
 
     def _offered(self) -> Offered:
         running, target = self._runner.user_count, self._runner.target_user_count
@@ -330,7 +338,7 @@ class SharedLoad:
         self._changing.wait(RESTART_S)
         fields = self._load.describe()
         fields.k = self._leader.k if self._leader and self._leader.can_set_k else None
-        fields.shared = {"state": STATE_SPAWNING if self._is_starting else self._runner.state}
+        fields.shared = {"state": self._shown_state}
         if host := self._host():
             fields.shared["host"] = host
         if self._runner.target_user_count:
