@@ -87,8 +87,7 @@ def _dropped(replica: Replica, staged: StagedLog, record: BaseRecord) -> list[En
 def _unlogged(replica: Replica, snapshot: StagedSnapshot) -> Iterator[Entry]:
     """Yields an entry for each version that neither the log nor the snapshot has."""
     for key, version in replica.state.versions():
-        new = snapshot.state.read(key)
-        if replica.log.get(version.seq) is not None or (new and new.value == version.value):
+        if replica.log.get(version.seq) is not None or snapshot.state.read(key) == version:
             continue
         operation = Operation.DELETE if version.value is None else Operation.PUT
         yield Entry(version.epoch, version.seq, operation, key, version.value, None)

@@ -3,6 +3,7 @@
 n3 is further behind than n2. n0 and n1 have everything, and lose their disks.
 """
 
+import asyncio
 from unittest.mock import patch
 
 import pytest
@@ -181,5 +182,37 @@ def test_all_nodes_remember_the_same_idempotency_keys():
             remembered = sim.node(number).replica.idempotency
             assert remembered.find("kept")
             assert not remembered.find("lost")
+
+    play(script)
+
+
+def test_lost_write_is_quarantined_although_the_new_snapshot_has_an_equal_value():
+    """No snapshot is under way. An entry after the new epoch's snapshot replaces that value."""
+
+    async def script(sim):
+        await sim.put(sim.node(0), FIRST, "free")
+        await overflow_log(sim)
+        await sim.pause(1.0)
+        taken = sim.append(sim.node(0), FIRST, "taken").entry
+        await sim.moment(lambda: sim.node(2).replica.held.holds(taken.seq))
+        sim.part(2, 3)
+        for number in (2, 3):
+            sim.cluster.network.cut(sim.host(number).url)
+        await sim.until(lambda: sim.leader.links[0].counts)
+        lost = (await sim.put(sim.node(0), FIRST, "free")).entry
+        await overflow_log(sim)
+        await stop(sim, 0, 1)
+        sim.give_up(*KEYS)
+
+        forcing = asyncio.create_task(sim.promote(2, force=True))
+        await sim.moment(lambda: sim.node(2).replica.base_epoch == 2)
+        sim.host(3).crash(wiped=False)  # so the epoch cannot open yet
+        sim.mend()
+        sim.host(1).start()
+        await sim.moment(lambda: sim.node(1).replica.base_epoch == 2)
+        sim.host(3).start()
+        await forcing
+        assert sim.node(1).state.values()[FIRST] == "taken"
+        assert lost in sim.cluster.quarantined["n1"]
 
     play(script)
