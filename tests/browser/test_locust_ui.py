@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from tests.browser.both_pages import BothPages
 from tests.browser.live_page import press
 from tests.cluster.tool import Tool
-from tests.cluster.web import await_row, playing
+from tests.cluster.web import HELD_STOP, await_row, playing
 
 NAME = "key-value store"
 LAPTOP = {"width": 1366, "height": 768}
@@ -28,23 +28,6 @@ class NeverStarted(User):
     @task
     def nothing(self):
         pass
-"""
-HELD_STOP = """
-import time
-from pathlib import Path
-from locust import HttpUser, constant, events, task
-
-@events.test_stop.add_listener
-def tidy(**_):
-    while not Path(__file__).with_name("may-stop").exists():
-        time.sleep(0.05)
-
-class Reader(HttpUser):
-    wait_time = constant(0.1)
-
-    @task
-    def read(self):
-        self.client.get("/health")
 """
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster.background import tool
 from tests.cluster.nodes import ROOT, wait_until
-from tests.cluster.web import await_row, playing, table
+from tests.cluster.web import HELD_STOP, await_row, playing, table
 
 __all__ = ["tool"]
 HTTP_USER = ROOT / "locustfiles" / "http_user.py"
@@ -190,6 +190,23 @@ def test_replica_check_does_not_revive_a_load_that_is_ending(tool, tmp_path):
         web.until(lambda state: state["parity"]["tone"] == "good" and not state["pending"])
         report = web.get("/stats/requests").json()
     assert (report["state"], report["user_count"]) == ("stopped", 0)
+
+
+def test_edit_during_a_pause_does_not_revive_a_load_that_is_then_stopped(tool, tmp_path):
+    (path := tmp_path / "held.py").write_text(HELD_STOP)
+    with playing(tool, "--followers", "1", "-f", path) as web, ThreadPoolExecutor() as pool:
+        assert submit(web)["success"]
+        web.until(lambda state: state["chosen"]["load"] == "1")
+        web.click("compare", "")
+        wait_until(lambda: web.get("/running-load").json()["shared"]["state"] == "paused", "paused")
+        edit = pool.submit(submit, web, user_count=2)
+        wait_until((tmp_path / "submitted").exists, "the form has arrived")
+        stop = pool.submit(web.post, "/stop")
+        wait_until(lambda: web.get("/running-load").json()["shared"]["state"] != "paused", "Stop")
+        (tmp_path / "may-stop").touch()
+        stop.result().raise_for_status()
+        assert "has stopped" in edit.result()["message"]
+        assert web.get("/running-load").json()["shared"]["state"] == "stopped"
 
 
 def test_replicas_are_compared_again_after_a_load_that_had_no_users(tool):

@@ -9,6 +9,31 @@ from tests.cluster.background import served
 from tests.cluster.nodes import wait_until
 
 TEXTS = "headline", "notes", "problem", "failovers"
+# Its test stops only once the file "may-stop" exists. A form with two users creates "submitted".
+HELD_STOP = """
+import time
+from pathlib import Path
+from flask import request, request_started
+from locust import HttpUser, constant, events, task
+
+def note_form(app, **_):
+    if request.form.get("user_count") == "2":
+        Path(__file__).with_name("submitted").touch()
+
+request_started.connect(note_form)
+
+@events.test_stop.add_listener
+def tidy(**_):
+    while not Path(__file__).with_name("may-stop").exists():
+        time.sleep(0.05)
+
+class Reader(HttpUser):
+    wait_time = constant(0.1)
+
+    @task
+    def read(self):
+        self.client.get("/health")
+"""
 
 
 class Web(httpx.Client):

@@ -203,9 +203,11 @@ class PageCoordinator:
         try:
             self._compare(self._order(live.Pause()), gives_way=False)
         finally:
-            self._poll()  # the cluster may have elected another leader
-            self.report_leader()
-            self._order(live.Resume())
+            try:
+                self._poll()  # the cluster may have elected another leader
+                self.report_leader()
+            finally:
+                self._order(live.Resume())
 
     def _compare_after_load(self) -> None:
         with self._updating_state():

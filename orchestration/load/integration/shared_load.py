@@ -300,6 +300,7 @@ class SharedLoad:
 
     def _submit(self) -> None:
         """Takes k and the host out of a form, and leaves the rest to Locust."""
+        was_paused = self._is_paused
         with self._submitting:
             form = request.form.copy()
             k = form.pop(self._load.describe().quorum_field, "").strip()
@@ -307,6 +308,8 @@ class SharedLoad:
             request.form = form  # type: ignore[assignment]
             if not web_form.is_edit(self._web_ui):
                 self._ask_command(live.BEFORE_START)
+            if was_paused and not (self._is_paused or self._is_on):  # Locust would start a new one
+                raise ValueError("The load has stopped while this change was waiting.")
             self._load.host_for(typed_host)
             self._load.check_form()
             if k:
