@@ -401,3 +401,11 @@ def test_settled_version_that_is_older_than_the_settled_one_beneath_changes_noth
     assert state.values() == {"a": "not yet"}
     state.revert_uncommitted()
     assert state.values() == {"a": "settled"}
+
+
+def test_versions_include_deletions_but_not_the_configuration():
+    state = State()
+    versions = {"kept": Version("value", 1, 1), "deleted": Version(None, 1, 2)}
+    for key, version in (versions | {CONFIG_KEY: Version("{}", 1, 3)}).items():
+        state.install(key, version)
+    assert dict(state.versions()) == versions
