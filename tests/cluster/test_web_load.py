@@ -71,10 +71,16 @@ def test_button_starts_a_load_without_the_limits_of_an_earlier_form(tool):
         await_row(web, "key-value store", more_than=250)
 
 
-def test_replica_check_gives_way_to_a_start_and_shows_no_result(tool):
-    """The check waits for the partitioned follower, which lacks the writes."""
-    with playing(tool, "--followers", "2") as web:
-        web.click("isolate", "follower2", then="one more follower")
+@pytest.mark.parametrize("engine", ["kv", "postgres"])
+def test_replica_check_gives_way_to_a_start_and_shows_no_result(tool, require_server, engine):
+    """The check waits for the partitioned follower, which lacks the writes.
+
+    On PostgreSQL, it runs in the cluster's supervisor.
+    """
+    if engine != "kv":
+        require_server(engine)
+    with playing(tool, "--engine", engine, "--followers", "2", "--k", "1", "--delay", "1:3") as web:
+        web.click("isolate", "follower2", then="one more")
         web.click("load", "50")
         web.await_writes()
         web.click("load", "0")

@@ -4,6 +4,7 @@ import inspect
 import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, get_type_hints
@@ -19,9 +20,10 @@ from orchestration.engines.background.messages import (
     read_record,
 )
 from orchestration.engines.base.state import StateFile
+from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import known
-from orchestration.engines.interface.replica_check import Parity
+from orchestration.engines.interface.replica_check import Parity, abandon_if_unwanted
 from orchestration.engines.interface.status import ClusterInfo, Node, Quorum
 from orchestration.errors import ClusterError, OutcomeUnknownError
 from orchestration.json_lines import Channel, ChannelError
@@ -143,7 +145,8 @@ class ClusterProxy(Cluster):
         timeout_s = _TIMEOUTS_S.get(method, CALL_TIMEOUT_S)
         try:
             channel.send(Call(self._record.token, method, arguments, time.time() + timeout_s))
-            reply = channel.receive(timeout_s)
+            is_check = method == "compare"
+            reply = _await_check(channel, timeout_s) if is_check else channel.receive(timeout_s)
         except TimeoutError:
             raise OutcomeUnknownError(
                 f"The background cluster did not respond within {timeout_s:.0f} s. If a node is "
@@ -160,3 +163,13 @@ class ClusterProxy(Cluster):
             f"The connection to the supervisor of the background cluster failed: {error}. Its log "
             f"is in {self._state.log_dir}. Run quorumeter down to clean up."
         )
+
+
+def _await_check(channel: Channel[Reply], timeout_s: float) -> Reply:
+    """The supervisor abandons a replica check too, once its connection is closed."""
+    deadline_s = time.monotonic() + timeout_s
+    while time.monotonic() < deadline_s:
+        with suppress(TimeoutError):
+            return channel.receive(POLL_S)
+        abandon_if_unwanted()
+    raise TimeoutError

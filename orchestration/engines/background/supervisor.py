@@ -38,6 +38,7 @@ from orchestration.engines.base.state import StateFile
 from orchestration.engines.interface.capabilities import ElectsLeader, SetsQuorum
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.registry import find
+from orchestration.engines.interface.replica_check import CheckAbandonedError, Parity, abandoned_if
 from orchestration.engines.interface.status import NodeState
 from orchestration.errors import ClusterError, QuorumeterError
 from orchestration.json_lines import Channel, ChannelError
@@ -164,7 +165,7 @@ class Supervisor:
 
     # --- calls ----------------------------------------------------------------------------------
 
-    def _execute(self, call: Call, connection: object) -> object:
+    def _execute(self, call: Call, connection: Channel[Call]) -> object:
         if time.time() > call.expires_at:
             raise ClusterError("The call expired while the supervisor was busy.")
         if call.method == "stop" and (name := self._frozen_node()):
@@ -181,6 +182,8 @@ class Supervisor:
         if call.method == "stop":
             self._restore()
             return None
+        if call.method == "compare":
+            return self._compare(connection)
         hints = get_type_hints(METHODS[call.method])
         arguments = {
             name: msgspec.convert(
@@ -193,6 +196,14 @@ class Supervisor:
         names = [*arguments][:positional]
         values = [arguments.pop(name) for name in names]
         return getattr(self._cluster, call.method)(*values, **arguments)
+
+    def _compare(self, connection: Channel[Call]) -> Parity:
+        """A replica check can take minutes, and all other calls wait for it."""
+        try:
+            with abandoned_if(partial(_is_closed, connection)):
+                return self._cluster.compare()
+        except CheckAbandonedError:
+            raise ClusterError("A replica check was abandoned, because its caller left.") from None
 
     def _frozen_node(self) -> str:
         """Return the name of the first frozen node, or ""."""
@@ -252,6 +263,16 @@ class Supervisor:
             if not isinstance(self._cluster, ElectsLeader):
                 self._cluster.check()  # a failover needs the k with which the leader failed
             self._cluster.set_quorum(k)
+
+
+def _is_closed(connection: Channel[Call]) -> bool:
+    """A caller that waits for a reply sends nothing, so no call is lost here."""
+    try:
+        with suppress(TimeoutError):
+            connection.receive(0)
+    except ChannelError:
+        return True
+    return False
 
 
 def _reap_children() -> None:

@@ -149,6 +149,11 @@ def abandoned_if(is_unwanted: Callable[[], bool]) -> AbstractContextManager[obje
     return _is_unwanted.set(is_unwanted)
 
 
+def abandon_if_unwanted() -> None:
+    if _is_unwanted.get()():
+        raise CheckAbandonedError
+
+
 def wait_until_settled(
     behind: Callable[[], Mapping[str, int]],
     say: Callable[[str], None],
@@ -172,8 +177,7 @@ def wait_until_settled(
     began_s = progress_s = clock()
     fewest, is_reported = math.inf, False
     while lags := behind():
-        if _is_unwanted.get()():
-            raise CheckAbandonedError
+        abandon_if_unwanted()
         now_s = clock()
         missing = sum(lags.values())
         if missing < fewest:
@@ -331,6 +335,7 @@ def compare_contents(
         for _ in range(MAX_COMPARISONS):
             if parity := compare_once():
                 return parity
+            abandon_if_unwanted()
             sleep(COMPARE_AGAIN_AFTER_S)
     except ClusterError as problem:
         return nothing_compared(cluster.follower_urls, problem)
