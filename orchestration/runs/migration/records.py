@@ -35,8 +35,7 @@ def migrate_trial(stored: Any, manifest: Mapping[str, Any]) -> Any:
         trial["samples_beyond"] = 1
     sentence = trial.get("reason")
     if sentence and isinstance(sentence, str) and not trial.get("reason_code"):
-        cause = reasons.translate(sentence)
-        trial |= {"reason_code": str(cause.code), "reason_values": dict(cause.values)}
+        trial["reason_code"], trial["reason_values"] = reasons.translate(sentence)
     return trial
 
 
