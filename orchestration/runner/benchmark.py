@@ -35,7 +35,7 @@ from orchestration.runner.clusters import (
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.measurement import Measurement, TrialSchedule
 from orchestration.runner.output import OutputOptions
-from orchestration.runner.progress import make_progress
+from orchestration.runner.trial_progress import make_trial_progress
 from orchestration.runner.trial_table import TrialTable
 from orchestration.runs.folder import SCHEMA, SWEEP
 from orchestration.runs.timeline import gather_timelines
@@ -200,7 +200,7 @@ def _measure_and_report(
     scenario, run = benchmark.scenario, benchmark.run
     secret = password_of(scenario.cluster, benchmark.request.cluster.password_file)
     clusters = make_clusters(benchmark, guard, secret)
-    progress = make_progress(
+    progress = make_trial_progress(
         make_console(stderr=True),
         clusters.positions,
         is_quiet=output.is_quiet,

@@ -38,9 +38,9 @@ from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.load_notices import LoadNotices
 from orchestration.runner.measured_application import MeasuredApplication
 from orchestration.runner.outcome import RunOutcome
-from orchestration.runner.progress import Progress
 from orchestration.runner.readiness import Readiness
 from orchestration.runner.task_needs import TaskNeeds
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.runs.folder import timestamp
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
@@ -130,7 +130,7 @@ class Measurement:
         clusters: ClusterGroup,
         *,
         run_trial: TrialRunner,
-        progress: Progress,
+        progress: TrialProgress,
         prepare: Callable[[Cluster], None] = lambda _: None,
         password: str = "",
         held: Callable[[], AbstractContextManager[None]] = nullcontext,

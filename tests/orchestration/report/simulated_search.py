@@ -14,7 +14,7 @@ from orchestration.config.goal import Goal, make_goal
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario import PlannedTrial
 from orchestration.runner.forecast import Forecast
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.runs.records import TrialRow, read_run
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
@@ -78,7 +78,7 @@ class Simulated:
     """What a search needs of a run's measurement, without a cluster."""
 
     scenario = SCENARIO
-    progress = Progress()
+    progress = TrialProgress()
     forecast = Forecast(progress, math.inf)
     skipped: frozenset[int] = frozenset()
 

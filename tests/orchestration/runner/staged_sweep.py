@@ -8,7 +8,7 @@ from contextlib import suppress
 from copy import replace
 
 from orchestration.config.scenario import BURN_IN, PlannedTrial
-from orchestration.runner.progress import make_progress
+from orchestration.runner.trial_progress import make_trial_progress
 from orchestration.runner.trial_table import TrialTable
 from orchestration.runs.records import TrialLatency, TrialRow
 from orchestration.system.terminal import make_console, prepare_streams
@@ -40,7 +40,9 @@ def row_of(trial, **fields):
 
 def main(case):
     prepare_streams()
-    progress = make_progress(make_console(stderr=True), is_quiet=False, table=TrialTable(PLAN))
+    progress = make_trial_progress(
+        make_console(stderr=True), is_quiet=False, table=TrialTable(PLAN)
+    )
     with suppress(KeyboardInterrupt), progress.running(len(PLAN)):
         progress.trial_set_aside(replace(PLAN[0], attempt=BURN_IN), row_of(PLAN[0]))
         for index, trial in enumerate(PLAN):

@@ -33,7 +33,7 @@ from orchestration.load.contract.locustfile import URL_VARIABLE, Locustfile, Use
 from orchestration.load.contract.results import OperationResult
 from orchestration.runner import benchmark, custom
 from orchestration.runner.measurement import Measurement
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.runs.reasons import Reason
 from orchestration.trials.locust import LoadgenError, load_plan, secret_variables
 from tests.orchestration.commands.sweep.faked import (
@@ -373,7 +373,7 @@ def measure(resolve, tmp_path, result, cluster=None):
         run,
         group_of({scenario.clusters()[0]: cluster or ApplicationDatabase()}),
         run_trial=run_trial,
-        progress=Progress(),
+        progress=TrialProgress(),
     ).execute(in_plan_order)
     return outcome, rows(run.folder)
 

@@ -14,7 +14,7 @@ from orchestration.load.contract.results import TimelineRow
 from orchestration.load.contract.tasks import Tasks
 from orchestration.runner import forecast, measurement, readiness
 from orchestration.runner.custom import with_digests
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.sweep.faked import SCENARIO, FakeCluster, good_result, new_run
 from tests.orchestration.stand_ins import group_of
@@ -56,7 +56,7 @@ def sweep(tmp_path, monkeypatch):
 
         load = {"rate_per_s": rate, "users": USERS, "duration_s": TRIAL_S, "warmup_s": 2.0}
         scenario = replace(SCENARIO, workload="custom", custom=custom, trials=5, **load)
-        messages, progress, run = [], Progress(), new_run(tmp_path / "out", scenario)
+        messages, progress, run = [], TrialProgress(), new_run(tmp_path / "out", scenario)
         progress.say = lambda text, **_: messages.append(text)
         measurement.Measurement(
             scenario,

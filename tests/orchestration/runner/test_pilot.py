@@ -22,7 +22,7 @@ from orchestration.runner.pilot import (
     rates_of,
     strain_of,
 )
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, read_run
 from orchestration.system.interrupt import Interrupted, SignalGuard
@@ -51,7 +51,7 @@ def measure(benchmark, capacity_per_s, stop_at=None):
         benchmark.run,
         clusters,
         run_trial=run_trial,
-        progress=Progress(),
+        progress=TrialProgress(),
         done=benchmark.done,
     ).execute(in_plan_order)
     return loads
@@ -92,7 +92,7 @@ def test_a_pilot_that_finds_no_rate_suggests_a_delay_at_once(
     said, info = [], FakeCluster().info()._replace(delay_ms=(0.0, 0.0))
     monkeypatch.setattr(FakeCluster, "info", lambda _: info)
     monkeypatch.setattr("orchestration.runner.pilot.machine", lambda: {"cores": 2})
-    monkeypatch.setattr(Progress, "say", lambda _, text, **__: said.append(text))
+    monkeypatch.setattr(TrialProgress, "say", lambda _, text, **__: said.append(text))
     measure(started(tmp_path, links=same_links(1, (0.0, 0.0))), capacity_per_s)
     assert any("add:\n  --delay" in text for text in said) == is_advised
 

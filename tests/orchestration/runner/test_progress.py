@@ -10,12 +10,12 @@ from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.interface.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
-from orchestration.runner.progress import (
-    LiveProgress,
-    Progress,
-    announcement,
+from orchestration.runner.progress import announcement
+from orchestration.runner.trial_progress import (
+    LiveTrialProgress,
+    TrialProgress,
     describe_trial,
-    make_progress,
+    make_trial_progress,
 )
 from orchestration.runs.records import TrialLatency, TrialRow
 from orchestration.system.terminal import _TolerantStream
@@ -60,7 +60,7 @@ def tell(progress):
 def test_lines_have_one_for_each_trial():
     """A log gets the message as it is and a line that says how the trial went."""
     out, text = console()
-    tell(Progress(out))
+    tell(TrialProgress(out))
     assert text.getvalue().splitlines() == [
         "[starting]",
         "[1/1] k=3, trial 1  99.8/s  p50 50.0 ms  p99 99.0 ms  1 error",
@@ -70,7 +70,9 @@ def test_lines_have_one_for_each_trial():
 def test_a_trial_that_is_not_ok_says_why():
     """The status and its reason end the line."""
     out, text = console()
-    Progress(out).trial_ended(CELL, replace(ROW, status="invalid", reason="no request succeeded"))
+    TrialProgress(out).trial_ended(
+        CELL, replace(ROW, status="invalid", reason="no request succeeded")
+    )
     assert text.getvalue().endswith("invalid: no request succeeded\n")
 
 
@@ -79,7 +81,7 @@ def test_a_long_line_breaks_between_words_on_a_terminal_alone(*, is_terminal):
     """A log keeps one line for each trial."""
     out, text = console(is_terminal=is_terminal)
     reason = "too many requests were in flight, so the load generator dropped 24 of 1,000"
-    Progress(out).trial_ended(CELL, replace(ROW, status="saturated", reason=reason))
+    TrialProgress(out).trial_ended(CELL, replace(ROW, status="saturated", reason=reason))
     lines = text.getvalue().splitlines()
     assert (len(lines) > 1) is is_terminal
     assert " ".join(" ".join(lines).split()).endswith(f"saturated: {reason}")
@@ -88,7 +90,7 @@ def test_a_long_line_breaks_between_words_on_a_terminal_alone(*, is_terminal):
 def test_a_trial_that_does_not_count_says_so():
     """Else the number of trials would not seem to add up."""
     out, text = console()
-    progress = Progress(out)
+    progress = TrialProgress(out)
     progress.trial_set_aside(replace(CELL, attempt=BURN_IN), ROW)
     progress.trial_set_aside(CELL, replace(ROW, status="generator-bound", reason="late"))
     burn_in, again = text.getvalue().splitlines()
@@ -100,7 +102,7 @@ def test_a_trial_that_does_not_count_says_so():
 def test_a_terminal_sees_the_running_trial_and_the_replicas():
     """It shows the configuration, its last second, and how far each follower is behind."""
     out, text = console(is_terminal=True)
-    progress = LiveProgress(out, lambda: POSITIONS)
+    progress = LiveTrialProgress(out, lambda: POSITIONS)
     with progress.running(2):
         progress.trial_started(CELL, 1)
         progress.row(SECOND)
@@ -118,7 +120,7 @@ def test_replicas_that_do_not_answer_do_not_end_the_view():
         raise ClusterError("http://leader does not answer")
 
     out, text = console(is_terminal=True)
-    progress = LiveProgress(out, refuse)
+    progress = LiveTrialProgress(out, refuse)
     with progress.running(1):
         progress.row(SECOND)
         out.print(progress._render())
@@ -127,12 +129,12 @@ def test_replicas_that_do_not_answer_do_not_end_the_view():
 
 @pytest.mark.parametrize(
     ("is_terminal", "is_quiet", "kind"),
-    [(True, False, LiveProgress), (False, False, Progress), (True, True, Progress)],
+    [(True, False, LiveTrialProgress), (False, False, TrialProgress), (True, True, TrialProgress)],
 )
 def test_the_fitting_progress_is_taken(*, is_terminal, is_quiet, kind):
     """Live on a terminal, lines elsewhere, nothing if quiet."""
     out, text = console(is_terminal=is_terminal)
-    progress = make_progress(out, lambda: POSITIONS, is_quiet=is_quiet)
+    progress = make_trial_progress(out, lambda: POSITIONS, is_quiet=is_quiet)
     assert type(progress) is kind
     tell(progress)
     assert bool(text.getvalue()) is not is_quiet
@@ -142,7 +144,7 @@ def test_a_log_is_no_terminal_for_being_coloured():
     """FORCE_COLOR in a CI asks for colors; a live view would fill the log."""
     text = io.StringIO()
     out = Console(file=text, force_terminal=True)
-    assert type(make_progress(out, lambda: POSITIONS, is_quiet=False)) is Progress
+    assert type(make_trial_progress(out, lambda: POSITIONS, is_quiet=False)) is TrialProgress
 
 
 def test_a_terminal_that_was_closed_does_not_break_what_writes_to_it():
@@ -155,13 +157,13 @@ def test_a_terminal_that_was_closed_does_not_break_what_writes_to_it():
         def flush(self):
             raise OSError(5, "Input/output error")
 
-    tell(Progress(Console(file=_TolerantStream(Closed(), ignores_all_errors=True))))
+    tell(TrialProgress(Console(file=_TolerantStream(Closed(), ignores_all_errors=True))))
 
 
 def test_time_remaining_starts_from_the_plan_and_follows_the_pace():
     out, text = console()
     now = [0.0]
-    progress = Progress(out, clock=lambda: now[0])
+    progress = TrialProgress(out, clock=lambda: now[0])
     progress.say(announcement("10 trials", 100.0))
     with progress.running(10, 100.0):
         assert progress.time_left() == "about 100 s left"
@@ -178,7 +180,7 @@ def test_time_remaining_starts_from_the_plan_and_follows_the_pace():
 
 
 def test_a_resumed_run_estimates_only_its_missing_trials():
-    progress = Progress(clock=lambda: 0.0)
+    progress = TrialProgress(clock=lambda: 0.0)
     with progress.running(30, 20.0, done=28):
         progress.trial_started(CELL, 28)
         assert progress.time_left() == "about 20 s left"
@@ -186,7 +188,7 @@ def test_a_resumed_run_estimates_only_its_missing_trials():
 
 def test_the_bar_shows_the_time_remaining():
     out, text = console(is_terminal=True)
-    progress = LiveProgress(out, lambda: None, clock=lambda: 0.0)
+    progress = LiveTrialProgress(out, lambda: None, clock=lambda: 0.0)
     with progress.running(4, 600.0):
         out.print(progress._render())
     assert "0/4 about 10 min left" in text.getvalue()

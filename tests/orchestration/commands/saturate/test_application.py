@@ -30,7 +30,7 @@ from orchestration.runner import measurement as measurement_module
 from orchestration.runner import recovery
 from orchestration.runner.custom import with_digests
 from orchestration.runner.measurement import Measurement
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.sweep.faked import SCENARIO, FakeCluster, new_run
@@ -102,7 +102,9 @@ def hot_row(write_share, trial, *_, **tasks):
 def measured(folder, scenario, run_trial, schedule, **details):
     run = new_run(folder, scenario, **details)
     clusters = group_of({scenario.clusters()[0]: FakeCluster()})
-    Measurement(scenario, run, clusters, run_trial=run_trial, progress=Progress()).execute(schedule)
+    Measurement(scenario, run, clusters, run_trial=run_trial, progress=TrialProgress()).execute(
+        schedule
+    )
     return run.folder.path
 
 

@@ -18,7 +18,7 @@ from orchestration.config.scenario import PlannedTrial
 from orchestration.errors import UsageError
 from orchestration.runner import benchmark
 from orchestration.runner.measurement import Measurement
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from orchestration.system.interrupt import Interrupted
 from orchestration.trials.locust import LostWorkerError, UnfitWorkerError
 from tests.orchestration.commands.sweep.faked import (
@@ -39,7 +39,7 @@ GOAL = make_goal(LONG, "p99 < 50ms", precision=0.05, confirm=3, start_per_s=100.
 PLAIN = make_goal(SCENARIO, "p99 < 50ms", precision=0.1, confirm=3)
 
 
-class Heard(Progress):
+class Heard(TrialProgress):
     """Records the messages."""
 
     def __init__(self):

@@ -18,7 +18,7 @@ from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.runner import benchmark
 from orchestration.runner.measurement import Measurement
-from orchestration.runner.progress import Progress
+from orchestration.runner.trial_progress import TrialProgress
 from tests.orchestration.stand_ins import group_of
 
 LEADER, FOLLOWER = "http://leader", "http://follower"
@@ -146,7 +146,7 @@ def carry_on(run, cluster, trial, done=(), repeated=()):
         run,
         group_of({SCENARIO.clusters()[0]: cluster}),
         run_trial=run_trial,
-        progress=Progress(),
+        progress=TrialProgress(),
         done=done,
         repeated=repeated,
     ).execute(in_plan_order)
