@@ -29,21 +29,21 @@ class Check(NamedTuple):
 _CONTAINERS: Final = "Dockerfile docker compose base-image.sh drill-job.yaml"
 _DEPENDENCIES: Final = "pyproject.toml requirements/"
 _ENGINES: Final = "engines/base engines/interface tests/orchestration/engines/test_"
-_MEMO: Final = "commands/advise runbook tests/journeys"
+_MEMO: Final = "decide/advise runbook tests/journeys"
 _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
-_STATISTICS: Final = "analysis/percentiles analysis/changes findings/pooled findings/simulations"
-_TRIALS: Final = "load/measuring orchestration/trials findings/keeping_up"
+_STATISTICS: Final = "analysis/percentiles analysis/changes results/pooled results/simulations"
+_TRIALS: Final = "load/measuring latency/trials orchestration/workload results/keeping_up"
 _POOLS: Final = "tests/pools pools.md"
 _REHEARSAL: Final = "rehears pooled_app base/dump"
 CHECKS: Final = (
-    Check("gallery", 4, "gallery known_failures commands/chaos"),
+    Check("gallery", 4, "reproduce known_failures failover/chaos"),
     Check("simulate", 3, "kv_app/core kv_app/roles kv_app/repl tests/simulation"),
-    Check("every_engine", 4, "orchestration/engines/*/local.py commands/engines load/drivers"),
+    Check("every_engine", 4, "orchestration/engines/*/local.py compare_engines load/drivers"),
     Check("power", 3, "kv_app/storage campaigns/power"),
     Check("oldest_packages", 3, "pyproject.toml"),
     Check("pip_fallback", 2, f"{_DEPENDENCIES} noxfile.py"),
     Check("browser_audits", 3, "orchestration/report report.py docs/site tests/browser"),
-    Check("browser:test_long_sequence", 12, "commands/web shared_load web_form form.js one_load"),
+    Check("browser:test_long_sequence", 12, "cluster/web shared_load web_form form.js one_load"),
     Check("properties", 6, f"{_DEPENDENCIES} tests/conftest.py"),
     Check("newest_python_full", 8, f"{_DEPENDENCIES} tests/conftest.py orchestration/system"),
     Check("failovers", 3, "kv_app/failover campaigns/failovers"),
@@ -52,26 +52,26 @@ CHECKS: Final = (
     Check("catchup", 3, "kv_app/replication campaigns/catchup"),
     Check("fuzz", 3, "kv_app/api kv_app/server campaigns/fuzz"),
     Check("bench", 4, "tests/bench"),
-    Check("verdicts", 4, "commands/chaos histories/ campaigns/verdicts campaigns/mutations"),
-    Check("interruptions", 2, "base/changes base/journal attached.py campaigns/interruptions"),
+    Check("verdicts", 4, "failover/chaos histories/ campaigns/verdicts campaigns/mutations"),
+    Check("interruptions", 2, "base/cleanup attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
     Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
-    Check("extended:examples", 3, "shop plugin engines/interface saturate commands/advise"),
+    Check("extended:examples", 3, "shop plugin engines/interface saturate decide/advise"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
-    Check("extended:searches", 5, f"{_STATISTICS} guarantees drill/recovery recovery_bounds"),
     Check(
-        "extended:forecasts", 13, "commands/estimate postgres/observer postgres/change forecasts"
+        "extended:searches", 5, f"{_STATISTICS} guarantees drill/analysis/recovery recovery_bounds"
     ),
+    Check("extended:forecasts", 13, "decide/estimate postgres/observer postgres/change forecasts"),
     Check("extended:patroni", 5, f"{_ENGINES} patroni set_quorum quorum_command"),
     Check("extended:mariadb", 4, f"{_ENGINES} mariadb mysql semisync"),
     Check("extended:mysql", 5, f"{_ENGINES} mysql semisync lagging-replica replica_guide"),
     Check("extended:mongodb", 5, f"{_ENGINES} mongo"),
     Check("extended:valkey", 5, f"{_ENGINES} valkey redis sentinel background"),
     Check("extended:etcd_nats", 3, f"{_ENGINES} etcd nats"),
-    Check("drills", 3, "commands/drill postgres/probe campaigns/drills"),
-    Check("patroni_drills", 4, "commands/drill campaigns/patroni"),
-    Check("hosts:test_drills", 7, "commands/drill probe.py tests/hosts"),
-    Check("hosts:test_workers", 7, "worker commands/saturate tests/hosts"),
+    Check("drills", 3, "failover/drill postgres/probe campaigns/drills"),
+    Check("patroni_drills", 4, "failover/drill campaigns/patroni"),
+    Check("hosts:test_drills", 7, "failover/drill probe.py tests/hosts"),
+    Check("hosts:test_workers", 7, "worker latency/saturate tests/hosts"),
     Check("journeys:[postgres]", 4, f"{_MEMO} engines/postgres"),
     Check("journeys:patroni_two", 5, f"{_MEMO} engines/patroni"),
     Check("journeys:patroni_three", 5, f"{_MEMO} engines/patroni"),

@@ -86,4 +86,4 @@ def no_charts(monkeypatch):
 @pytest.fixture(autouse=True)
 def _short_retries(monkeypatch):
     """A cleanup that is meant to fail in this process need not be tried for long."""
-    monkeypatch.setattr("orchestration.engines.interface.polling.RETRY_S", 1.2)
+    monkeypatch.setattr("orchestration.system.polling.RETRY_S", 1.2)

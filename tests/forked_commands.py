@@ -22,10 +22,12 @@ from orchestration.system.forking import ForkServer
 
 PRELOAD = (
     "orchestration.cli.main",
-    *(
-        f"orchestration.commands.{name}.command"
-        for name in ("sweep", "drill", "chaos", "rehearsal", "advise", "estimate")
-    ),
+    "orchestration.latency.sweep.command",
+    "orchestration.failover.drill.command",
+    "orchestration.failover.chaos.command",
+    "orchestration.failover.rehearsal.command",
+    "orchestration.decide.advise.command",
+    "orchestration.decide.estimate.command",
     "orchestration.engines.kv.background",
     "orchestration.engines.postgres.local",
     "psycopg",

@@ -52,8 +52,8 @@ PATHS_OF_PART = {
     # They try one rule in many cases, like a campaign.
     "searches": (
         "cluster/test_guarantees.py",
-        "orchestration/commands/drill/test_recovery_bounds.py",
-        "orchestration/findings/test_simulations.py",
+        "orchestration/failover/drill/analysis/test_recovery_bounds.py",
+        "orchestration/latency/results/test_simulations.py",
     ),
 }
 # Patterns for the IDs of single tests that are in another part.

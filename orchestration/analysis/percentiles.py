@@ -5,8 +5,8 @@ delays 20% of its requests, the p99 of all requests is within that stall, but th
 five p99 is a fifth of it.
 
 The table shows how often an interval contained the long-run value, in 1,000 simulated sweeps with
-trials of 4 s at 260 requests/s. ``python -m tests.orchestration.findings.simulations`` computes it
-with fixed seeds::
+trials of 4 s at 260 requests/s. ``python -m tests.orchestration.latency.results.simulations``
+computes it with fixed seeds::
 
     Latencies                          Trials   Mean    p50    p95    p99
     The default link delays at k=3          2    96%    96%    96%    97%

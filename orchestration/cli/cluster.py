@@ -62,7 +62,7 @@ def up(cluster: ClusterRequest, **chosen: Any) -> int:
     down`. If the database requires a password, the command generates one and stores it in a file
     that only you can read. Other commands find it there.
     """
-    from orchestration.commands.cluster import up as up_command
+    from orchestration.cluster import up as up_command
 
     return up_command.up(one_cluster(cluster), **chosen)
 
@@ -74,7 +74,7 @@ def down() -> int:
     The command stops only the nodes that `quorumeter up` started. It deletes their data, unless
     the cluster was started with `quorumeter up --data-dir`.
     """
-    from orchestration.commands.cluster import up as up_command
+    from orchestration.cluster import up as up_command
 
     return up_command.down()
 
@@ -119,7 +119,7 @@ def status(attach_url: str | None, **chosen: Any) -> int:
     follower has stopped replicating. On a real database, it also does so if a follower's position
     stays behind.
     """
-    from orchestration.commands.cluster import status as status_command
+    from orchestration.cluster import status as status_command
 
     return status_command.status(attach_url, **chosen)
 
@@ -140,7 +140,7 @@ def parity(attach_url: str | None, **chosen: Any) -> int:
     cannot be checked. In an existing cluster of an engine other than kv, it compares only the log
     positions.
     """
-    from orchestration.commands.cluster import status as status_command
+    from orchestration.cluster import status as status_command
 
     return status_command.parity(attach_url, **chosen)
 
@@ -218,7 +218,7 @@ def estimate(url: str, **chosen: Any) -> int:
 
     The command exits with code 2 if commits are blocked, or if there were too few to measure.
     """
-    from orchestration.commands.estimate import command as estimate_command
+    from orchestration.decide.estimate import command as estimate_command
 
     return estimate_command.run(engine_at(url), url, **chosen)
 
@@ -283,7 +283,7 @@ def predict(cluster: ClusterRequest, **chosen: Any) -> int:
     The command calculates its results from a model, and needs no cluster. It shows what each k
     guarantees if nodes or whole zones fail. If no two nodes share a zone, you need not name zones.
     """
-    from orchestration.commands import predict as predict_command
+    from orchestration.decide import predict as predict_command
 
     typed = click.get_current_context().params
     if typed["place"]:
@@ -349,7 +349,7 @@ def failover(**chosen: Any) -> int:
     sends one write to verify that the cluster accepts writes. If the database elects its own
     leader, use `quorumeter node kill` to cause a failover.
     """
-    from orchestration.commands.cluster import failover as failover_command
+    from orchestration.cluster import failover as failover_command
 
     return failover_command.failover(**chosen)
 
@@ -380,7 +380,7 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
     one cluster: simultaneous promotions never result in two leaders that both acknowledge writes.
     It does not apply to databases that elect their own leader.
     """
-    from orchestration.commands.cluster import failover as failover_command
+    from orchestration.cluster import failover as failover_command
 
     return failover_command.watch(urls, after_s, is_once=is_once)
 
@@ -461,7 +461,7 @@ def web(
     If `quorumeter up` has started a background cluster, the page uses it, unless you pass
     --followers or --delay-model, or your other options describe a different cluster.
     """
-    from orchestration.commands.web.command import serve
+    from orchestration.cluster.web.command import serve
     from orchestration.config.custom_workload import CustomRequest
 
     narrowed = one_cluster(warned(*cluster.without_unused()))

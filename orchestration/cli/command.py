@@ -208,7 +208,7 @@ class Command(click.Command):
     @override
     def invoke(self, ctx: click.Context) -> Any:
         """Undo what a killed command left behind, then run this command."""
-        from orchestration.engines.base import journal  # noqa: PLC0415 - too slow for --help
+        from orchestration.engines.base.cleanup import journal  # noqa: PLC0415 - too slow for --help
 
         for message in journal.recover():
             warn(message)
@@ -217,7 +217,7 @@ class Command(click.Command):
         if not is_resuming and not ctx.params.get("is_dry_run"):
             urls = [url for name in ("url", "attach_url") if (url := ctx.params.get(name))]
             for table in journal.abandoned_tables():
-                from orchestration.commands.drill import cleanup  # noqa: PLC0415 - as above
+                from orchestration.failover.drill.live import cleanup  # noqa: PLC0415 - as above
 
                 cleanup.finish_abandoned(table, urls, ctx.params.get("password_file"))
         with batch_work() if self.is_batch else nullcontext():

@@ -148,9 +148,9 @@ def drill(
 
     Without URL, this is the same as `quorumeter rehearse`.
     """
-    from orchestration.commands.drill import application
-    from orchestration.commands.drill import command as drill_command
-    from orchestration.commands.drill.records import DrillPlan
+    from orchestration.failover.drill import command as drill_command
+    from orchestration.failover.drill.live import application
+    from orchestration.failover.drill.records import DrillPlan
     from orchestration.runner.output import OutputOptions
 
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)

@@ -184,9 +184,9 @@ def chaos(
     consistency check failed, 99 if writes did not resume, and 2 if there were too few faults to
     tell.
     """
-    from orchestration.commands.chaos import command as chaos_command
-    from orchestration.commands.chaos.pilot import planned_pilot
-    from orchestration.commands.chaos.plan import ChaosRequest, notes_on_defaults
+    from orchestration.failover.chaos import command as chaos_command
+    from orchestration.failover.chaos.pilot import planned_pilot
+    from orchestration.failover.chaos.plan import ChaosRequest, notes_on_defaults
     from orchestration.system.terminal import print_note
 
     if folder is not None:
@@ -269,7 +269,7 @@ def node(action: str, name: str) -> int:
     The command acts on the background cluster that `quorumeter up` started. NAME is the name of a
     node, as `quorumeter status` shows it.
     """
-    from orchestration.commands.cluster import up as up_command
+    from orchestration.cluster import up as up_command
 
     return up_command.node(action, name)
 
@@ -301,12 +301,12 @@ def reproduce(
     The command exits with code 0 if every failure occurred, 1 if one did not occur, and 2 if one
     could not be tested, for example because its database is not installed.
     """
-    from orchestration.commands import gallery
+    from orchestration.failover import reproduce as reproduce_command
 
     if not names and not is_all:
-        return gallery.show(is_json=is_json)
-    return gallery.reproduce(
-        gallery.STORIES if is_all else names,
+        return reproduce_command.show(is_json=is_json)
+    return reproduce_command.reproduce(
+        reproduce_command.STORIES if is_all else names,
         out or DEFAULT_OUT,
         is_quiet=is_quiet,
         is_json=is_json,

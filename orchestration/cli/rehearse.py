@@ -17,7 +17,7 @@ from orchestration.errors import UsageError
 from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
-    from orchestration.commands.rehearsal.records import RehearsalPlan
+    from orchestration.failover.rehearsal.records import RehearsalPlan
     from orchestration.runner.output import OutputOptions
 
 _QUORUM: Final = cluster_options.quorum("Write quorum. Default: 1.")
@@ -201,7 +201,7 @@ def run_rehearsal(
     label: str,
     is_dry_run: bool,
 ) -> int:
-    from orchestration.commands.rehearsal import command as rehearsal_command
+    from orchestration.failover.rehearsal import command as rehearsal_command
 
     plan, spec = _plan(cluster, *_with_scenario(cluster, chosen))
     return rehearsal_command.rehearse(
@@ -212,10 +212,10 @@ def run_rehearsal(
 def _plan(
     cluster: ClusterRequest, custom: CustomRequest, chosen: dict[str, Any]
 ) -> tuple[RehearsalPlan, ClusterSpec]:
-    from orchestration.commands.drill.application import read_workload
-    from orchestration.commands.rehearsal.records import RehearsalPlan
     from orchestration.config.application import listening_address
-    from orchestration.runner.custom import with_digests
+    from orchestration.failover.drill.live.application import read_workload
+    from orchestration.failover.rehearsal.records import RehearsalPlan
+    from orchestration.workload.preparation import with_digests
 
     if custom.locustfile is None:
         raise UsageError("--app requires -f with a locustfile that sends it requests.")

@@ -147,7 +147,7 @@ def compare(base: Path, new: Path, **chosen: Any) -> int:
 
     BASE and NEW are the folders of two sweeps, two drills or two rehearsals.
     """
-    from orchestration.commands.compare import command as compare_command
+    from orchestration.decide.compare import command as compare_command
 
     return compare_command.compare(base, new, **chosen)
 
@@ -190,7 +190,7 @@ def calibrate(
     The command repeats a sweep of the built-in store, and saves the variation between the runs as a
     noise floor. `quorumeter compare` uses it to distinguish real changes from noise.
     """
-    from orchestration.commands import calibrate as calibrate_command
+    from orchestration.decide import calibrate as calibrate_command
 
     request = SweepRequest(**chosen)
     calibration = calibrate_command.plan(
@@ -284,10 +284,10 @@ def advise(
     The command exits with code 0 if some k meets the requirements, 99 if none does or the
     application failed at that k, and 2 if the runs are not sufficient to decide.
     """
-    from orchestration.commands.advise import command as advise_command
-    from orchestration.commands.advise.requirements import parse
-    from orchestration.commands.advise.summary import Conditions
     from orchestration.config.scenario_file import read_scenario
+    from orchestration.decide.advise import command as advise_command
+    from orchestration.decide.advise.choice.requirements import parse
+    from orchestration.decide.advise.summary import Conditions
 
     in_file = SweepRequest() if scenario is None else read_scenario(scenario)
     conditions = Conditions(
@@ -413,7 +413,7 @@ def compare_engines(
     The command exits with the code of the worst outcome among its sweeps, or with code 2 if no run
     has a valid latency.
     """
-    from orchestration.commands import engines as engines_command
+    from orchestration.decide import compare_engines as engines_command
 
     root = (out or DEFAULT_OUT).resolve()
     if runs:
@@ -518,6 +518,6 @@ def check(file: Path, **chosen: Any) -> int:
     The command exits with code 0 if the history is valid, 1 if it violates the consistency model,
     and 2 if the result is unknown.
     """
-    from orchestration.commands import check as check_command
+    from orchestration.failover import check as check_command
 
     return check_command.check(file, **chosen)

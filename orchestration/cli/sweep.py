@@ -206,7 +206,7 @@ def sweep(
     default it measures the built-in store, which needs no database. Use --engine to start a real
     database instead, or --attach to measure an existing cluster.
     """
-    from orchestration.commands.sweep import command as sweep_command
+    from orchestration.latency.sweep import command as sweep_command
     from orchestration.runner.output import OutputOptions
 
     output = OutputOptions(
@@ -399,7 +399,7 @@ def saturate(
     For each k, the command searches for the highest request rate at which latency still meets an
     SLO, and then confirms that rate with further trials.
     """
-    from orchestration.commands.saturate import command as saturate_command
+    from orchestration.latency.saturate import command as saturate_command
     from orchestration.runner.output import OutputOptions
 
     shared = SweepRequest.from_options(
@@ -439,6 +439,6 @@ def worker(sweep: Address) -> int:
     they go, so connect only to a machine that you trust. If the cluster requires a password or a
     token, set QUORUMETER_PASSWORD or CLUSTER_TOKEN on this machine too.
     """
-    from orchestration.commands.worker import work
+    from orchestration.latency.worker import work
 
     return work(sweep)

@@ -9,17 +9,18 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.base import faults, journal
+from orchestration.engines.base.cleanup import journal
+from orchestration.engines.base.faults import injection
 from orchestration.engines.interface.capabilities import CountsUnconfirmed
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import OWN_RULE
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.protocol import Cluster, FailoverCluster
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import Node
 from orchestration.engines.lifecycle import for_failovers, open_cluster
 from orchestration.engines.valkey import client as valkey
+from orchestration.system.polling import wait_until
 from orchestration.text import count, fixed, ms
 
 
@@ -75,7 +76,7 @@ def any_replica(context: ClusterContext) -> Observation:
         behind = next(node for node in cluster.nodes if node.url != old.url)
         cluster.isolate(behind.node_id, is_on=True)
         acks = valkey.ask_all(old.url, [("SET", KEY, VALUE), ("WAIT", "1", str(WAIT_MS))])[-1]
-        faults.begin("crash", cluster, old)
+        injection.begin("crash", cluster, old)
         new = cluster.promote("first").leader_url
         left = cluster.contents(new).get(KEY)
     return Observation(
@@ -127,7 +128,7 @@ def cancelled_wait(context: ClusterContext) -> Observation:
             status = writer.execute(INSERT, (KEY, VALUE)).statusmessage
             cancel.join()
         stored_value = cluster.contents(old.url).get(KEY)
-        faults.begin("crash", cluster, old)
+        injection.begin("crash", cluster, old)
         new = cluster.promote("most-received").leader_url
         left = cluster.contents(new).get(KEY)
     return Observation(
@@ -151,7 +152,7 @@ def promoted_without(context: ClusterContext) -> Observation:
         with psycopg.connect(old.url, password=context.secret, autocommit=True) as writer:
             cluster.isolate(old.node_id, is_on=True)
             status = writer.execute(INSERT, (KEY, VALUE)).statusmessage
-        faults.begin("crash", cluster, old)
+        injection.begin("crash", cluster, old)
         began_s = time.perf_counter()
         new = cluster.promote(OWN_RULE).leader_url
         took_s = time.perf_counter() - began_s
@@ -214,7 +215,7 @@ def silent_fallback(context: ClusterContext, engine: str = "mariadb") -> Observa
             warnings = client.show_warnings()  # type: ignore[no-untyped-call] # of pymysql
         assert isinstance(cluster, CountsUnconfirmed)  # noqa: S101 - as all that fall back
         unconfirmed = cluster.unconfirmed() or 0
-        faults.begin("crash", cluster, old)
+        injection.begin("crash", cluster, old)
         wait_until(lambda: cluster.contents(replica) is not None, f"{replica} is unreachable")
         left = cluster.contents(replica)
     leader = find(engine).leader_noun

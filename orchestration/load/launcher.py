@@ -1,8 +1,8 @@
 """A program that runs Locust with a user's locustfile, in the user's working directory.
 
 Usage: ``python -m orchestration.load.launcher OPTIONS [-- USER_OPTIONS]``. OPTIONS are those of
-Locust and of `LoadPlan`, each as ``--name=value``. `trials/inspection.py` uses it to check a file.
-The locustfile sees USER_OPTIONS, the words of ``--locust-options``, in `sys.argv` on import.
+Locust and of `LoadPlan`, each as ``--name=value``. `workload/inspection.py` uses it to check a
+file. The locustfile sees USER_OPTIONS, the words of ``--locust-options``, in `sys.argv` on import.
 """
 # mypy: disable-error-code="no-untyped-call"
 # Locust's event hooks are not typed.

@@ -17,15 +17,10 @@ from locust.env import Environment
 from locust.exception import RescheduleTask
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
-from orchestration.load.contract.rehearsal import ATTEMPTS, REHEARSAL_VARIABLE
+from orchestration.load.contract.task_check import ATTEMPTS, REHEARSAL_VARIABLE
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.drivers.pool import CONNECTIONS
-from orchestration.load.drivers.sql import (
-    DEADLOCK,
-    LOCK_TIMEOUT,
-    SERIALIZATION,
-    InvalidSqlError,
-)
+from orchestration.load.drivers.sql import DEADLOCK, LOCK_TIMEOUT, SERIALIZATION, InvalidSqlError
 from orchestration.load.integration import hooks
 from orchestration.load.integration.missing_tasks import describe_missing_task
 from orchestration.load.integration.source_lines import describe, location

@@ -5,11 +5,9 @@ attributes are valid in both schemas in use: Jenkins' ``junit-10.xsd``, and the 
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 from xml.etree import ElementTree as ET
-
-from orchestration.findings.wording import differing
 
 type Fault = Literal["failure", "error", "skipped"]
 
@@ -80,7 +78,7 @@ def render(suite: Suite) -> bytes:
     }
     element = ET.SubElement(root, "testsuite", attributes | totals)
     properties = ET.SubElement(element, "properties")
-    chosen = sorted(differing(suite.settings, suite.usual).items())
+    chosen = sorted(_differing(suite.settings, suite.usual).items())
     settings = ", ".join(f"{name}={value}" for name, (value, _) in chosen)
     for name, value in {**suite.properties, "label": suite.label, "settings": settings}.items():
         ET.SubElement(properties, "property", name=name, value=_clean(value))
@@ -151,3 +149,26 @@ def _append(suite: ET.Element, case: Case, classes: str) -> None:
 def _clean(text: str) -> str:
     """Replace characters that XML cannot hold."""
     return _NOT_XML.sub("\N{REPLACEMENT CHARACTER}", text)
+
+
+def _differing(
+    first: Mapping[str, Any], other: Mapping[str, Any], free: Collection[str] = ()
+) -> dict[str, tuple[str, str]]:
+    """Return the settings that differ, {"delay_ms": ("0:50", "0:100")}, but not those in ``free``.
+
+    A setting that only one of them has does not count.
+    """
+    both = {
+        name: (_setting_text(first[name]), _setting_text(other[name]))
+        for name in first
+        if name in other
+    }
+    return {name: texts for name, texts in both.items() if name not in free and len({*texts}) > 1}
+
+
+def _setting_text(value: Any) -> str:
+    if isinstance(value, (list, tuple)):
+        return ":".join(_setting_text(part) for part in value)
+    if isinstance(value, (int, float)) and not isinstance(value, bool):
+        return f"{value:.12g}"
+    return "none" if value is None else str(value)

@@ -1,21 +1,16 @@
-"""Names and formats the settings of a run for people to read."""
+"""Names and formats the settings and the machine of any run, for people to read."""
 
-import shlex
 from collections.abc import Mapping
 from dataclasses import fields
-from pathlib import PureWindowsPath
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
 from orchestration.analysis.links import Link
-from orchestration.load.contract.passwords import shown_command
+from orchestration.engines.interface.unknown import UNKNOWN_ACK
 from orchestration.load.contract.plan import LoadSettings
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import exact, ms, span
-
-if TYPE_CHECKING:
-    from orchestration.runs.records import Manifest
+from orchestration.text import count, exact, ms, span
 
 # The label and the unit of each setting whose name does not explain itself.
 LABELS: Final[Mapping[str, tuple[str, str]]] = {
@@ -60,27 +55,11 @@ KEY_VALUE_SETTINGS: Final = {field.name for field in fields(LoadSettings)} - {"a
 RANGES: Final = {"delay_ms", "value_bytes"}
 # A link with only these two quantiles is uniform between them.
 UNIFORM_QUANTILES: Final = 2
-
-
-def flattened(manifest: Manifest) -> dict[str, Any]:
-    """Return a run's settings, with a setting for each part of a custom workload.
-
-    Files are given by name and digest, because their folder differs between checkouts.
-    """
-    settings = {name: value for name, value in manifest.scenario.items() if name != "custom"}
-    if (custom := manifest.custom) is None:
-        return settings
-    if custom.kind != "key-value":
-        settings |= dict.fromkeys(settings.keys() & KEY_VALUE_SETTINGS)
-    return settings | {
-        "workload_file": custom.name,
-        "workload_digest": digest_text(custom.digest),
-        "workload_options": shown_command(shlex.join(custom.arguments)),
-        "host": custom.host,
-        "app": shown_command(custom.app),
-        "init_file": PureWindowsPath(custom.init).name,  # splits at both kinds of slashes
-        "init_digest": digest_text(custom.init_digest),
-    }
+# What a run can report in place of one of the engine's levels.
+_OTHER_ACKS: Mapping[str, str] = {
+    "mixed": "some nodes have the write on disk (fsync), and others only in memory",
+    UNKNOWN_ACK: "unknown, because the settings of some servers could not be read",
+}
 
 
 def digest_text(digest: str) -> str:
@@ -115,6 +94,36 @@ def value_text(name: str, value: Any) -> str:
     parts = [_scalar(part) for part in (value if isinstance(value, list | tuple) else [value])]
     text = span(parts) if name in RANGES else ", ".join(parts)
     return f"{text} {LABELS.get(name, ('', ''))[1]}".rstrip()
+
+
+def ack_meaning(ack: str, engine: str) -> str:
+    """Return what an acknowledgment guarantees about a follower, as a clause."""
+    meanings = {str(level): text for level, text in recorded_engine(engine).all_acks.items()}
+    meanings.update(_OTHER_ACKS)
+    texts = [
+        meanings.get(level, f"the engine's own definition of {level} applies")
+        for level in ack.split(" and ")
+    ]
+    return texts[0] if len(texts) == 1 else f"{'; or '.join(texts)} (each was measured)"
+
+
+def machine_line(machine: Mapping[str, Any]) -> str:
+    """Return the CPU, cores, memory and kernel on one line; empty if unknown."""
+    cores = machine.get("cores")
+    memory = machine.get("memory_gib")
+    parts = [
+        str(machine.get("cpu") or ""),
+        count(int(cores), "core") if cores else "",
+        f"CPU limit {exact(quota)}" if (quota := machine.get("cpu_quota")) else "",
+        f"{memory:.0f} GiB" if memory else "",
+        str(machine.get("kernel") or ""),
+    ]
+    return ", ".join(part for part in parts if part)
+
+
+def ack_in_short(ack: str) -> str:
+    sentences = {"memory": "Acknowledged from memory.", "fsync": "Acknowledged from disk (fsync)."}
+    return sentences.get(ack, f"Acknowledgment level: {ack}.")
 
 
 def _is_set(value: Any) -> bool:

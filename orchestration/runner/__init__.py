@@ -1,1 +1,1 @@
-"""What all commands that measure share: the life cycle of a run, its trials and its progress."""
+"""The life cycle of any run: its clusters, its progress, its report and its exit code."""

@@ -25,8 +25,8 @@ from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, ESTIMATE, REHEARSAL, SATURATE, run_type_name, to_json
 from orchestration.runs.latest import LATEST_NAME
 from orchestration.runs.lock import is_running
+from orchestration.runs.manifest import read_manifest
 from orchestration.runs.migration.results import migrate_summary
-from orchestration.runs.records import read_manifest
 from orchestration.system.files import replace_file, with_remedies
 from orchestration.system.messages import print_unbroken
 from orchestration.system.terminal import make_console, one_line, print_json, print_note, print_path

@@ -35,8 +35,8 @@ from orchestration.runner.output import OutputOptions, report_run
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import RunFolder, create_run_folder, read_stored_manifest, timestamp
 from orchestration.runs.lock import locked
+from orchestration.runs.manifest import RunHeader
 from orchestration.runs.migration import FORMAT
-from orchestration.runs.records import RunHeader
 from orchestration.runs.truncation import LENGTHS_FIELD, record_lengths
 from orchestration.shell import quote
 from orchestration.system.files import replace_file

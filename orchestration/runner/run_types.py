@@ -1,8 +1,7 @@
 """The types of runs, and how each gets its report.
 
-To add a type, add its folder to ``commands``, with a `RunType` named ``RUN_TYPE`` in its
-``report.py``, and add the folder's name to `RUN_TYPES`. Its runs have that name as ``kind`` in
-their ``manifest.json``.
+To add a type, add its folder to a tool, with a `RunType` named ``RUN_TYPE`` in its ``report.py``,
+and add it to `RUN_TYPES`. The key is the ``kind`` in the ``manifest.json`` of its runs.
 """
 
 import json
@@ -20,19 +19,19 @@ from orchestration.report.markup import code, literal
 from orchestration.report.media import pages
 from orchestration.runner.index import url_of_index
 from orchestration.runs import folder
-from orchestration.runs.records import read_manifest
+from orchestration.runs.manifest import read_manifest
 from orchestration.runs.truncation import REMEDY, TruncatedRunError, clause, is_truncated_document
 from orchestration.system.files import replace_file, suggesting
 from orchestration.text import series
 
-RUN_TYPES = [
-    folder.SWEEP,
-    folder.SATURATE,
-    folder.CHAOS,
-    folder.DRILL,
-    folder.REHEARSAL,
-    folder.ESTIMATE,
-]
+RUN_TYPES = {
+    folder.SWEEP: "orchestration.latency.sweep.report",
+    folder.SATURATE: "orchestration.latency.saturate.report",
+    folder.CHAOS: "orchestration.failover.chaos.report",
+    folder.DRILL: "orchestration.failover.drill.report",
+    folder.REHEARSAL: "orchestration.failover.rehearsal.report",
+    folder.ESTIMATE: "orchestration.decide.estimate.report",
+}
 # For a run whose results alone would pass.
 STOPPED = Judgement("Run", "stopped by an error", "bad")
 
@@ -178,7 +177,7 @@ def run_type_of(run_dir: Path) -> RunType[Any, Any]:
     if name not in RUN_TYPES:
         raise UsageError(
             f"Cannot open {run_dir}: it is a run of kind {name!r}, and this version of Quorumeter "
-            f"supports only {series(RUN_TYPES)}. Open it with the version that measured it."
+            f"supports only {series([*RUN_TYPES])}. Open it with the version that measured it."
         )
-    run_type: RunType[Any, Any] = import_module(f"orchestration.commands.{name}.report").RUN_TYPE
+    run_type: RunType[Any, Any] = import_module(RUN_TYPES[name]).RUN_TYPE
     return run_type

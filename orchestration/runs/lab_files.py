@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from orchestration.input_files import RUN_DOCUMENT, read_bytes, read_json
 from orchestration.runs.latest import describe_failure
+from orchestration.runs.manifest import read_manifest
 from orchestration.runs.migration.results import migrate_perf_summary
-from orchestration.runs.records import read_manifest
 from orchestration.system.files import may_replace, replace_file
 
 CHART_FILE: Final = "quorum_vs_latency.png"

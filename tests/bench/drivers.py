@@ -14,7 +14,7 @@ from orchestration.analysis.stats import describe_ms
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.trials.locust import SECRET_VARIABLE, LocustRun, OnPoll, run_locust
+from orchestration.workload.locust import SECRET_VARIABLE, LocustRun, OnPoll, run_locust
 from tests.bench import native
 from tests.bench.native import Target
 from tests.bench.part import Bench

@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 from rich.table import Table
 
-from orchestration.engines.interface.polling import wait_until
+from orchestration.system.polling import wait_until
 from tests.bench.part import Bench
 from tests.bench.store import run_store
 from tests.bench.workload import KEYS, puts

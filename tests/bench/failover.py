@@ -10,8 +10,8 @@ import time
 import httpx
 import psutil
 
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.kv.client import NodeClient
+from orchestration.system.polling import wait_until
 from tests.bench.part import Bench, new_table
 from tests.bench.store import run_store
 from tests.bench.workload import fill

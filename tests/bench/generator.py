@@ -13,7 +13,7 @@ from orchestration.analysis.stats import describe_ms
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.text import fixed
-from orchestration.trials.locust import LocustRun, run_locust
+from orchestration.workload.locust import LocustRun, run_locust
 from tests.bench import plain_locust
 from tests.bench.native import Target
 from tests.bench.part import Bench, new_table

@@ -13,7 +13,7 @@ from contextlib import suppress
 
 import psutil
 
-from orchestration.trials.locust import OnPoll
+from orchestration.workload.locust import OnPoll
 from tests.bench.turns import LoadResult
 
 SLICE_S = 0.05

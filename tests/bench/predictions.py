@@ -7,7 +7,8 @@ from typing import Any
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.runs.records import TrialRow, read_manifest, read_run
+from orchestration.latency.records.run import TrialRow, read_run
+from orchestration.runs.manifest import read_manifest
 from orchestration.text import fixed
 from tests.bench.command import run_quorumeter
 from tests.bench.part import Bench, new_table

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from orchestration.engines.interface.polling import wait_until
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 from orchestration.text import count
 from tests.bench.part import Bench, new_table
 from tests.bench.store import require_replicas, run_store

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
+from orchestration.latency.sweep.report import RUN_TYPE as SWEEP
 from tests.chromium import find_chromium
 from tests.orchestration.report import simulated
 

@@ -6,11 +6,11 @@ import pytest
 from playwright.sync_api import expect
 
 from orchestration.cli.main import run
-from orchestration.commands.engines import compare as compare_engines
+from orchestration.decide.compare_engines import compare as compare_engines
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.report.document import Document, Prose
 from tests.cluster.tool import ROOT
-from tests.orchestration.commands.rehearsal.simulated import save, storing
+from tests.orchestration.failover.rehearsal.simulated import save, storing
 from tests.orchestration.report import approval, media, simulated, simulated_custom
 from tests.orchestration.report.timelines import write_timeline
 

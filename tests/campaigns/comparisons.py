@@ -22,13 +22,13 @@ from dataclasses import dataclass, field
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.commands.calibrate import noise_floor_of
-from orchestration.commands.compare.metrics import TAIL, metric_name
-from orchestration.commands.compare.noise import FILE_NAME, NoiseFloor
-from orchestration.commands.compare.results import BETTER, WORSE, Comparison, compare, percent
-from orchestration.findings.wording import labels
+from orchestration.decide.calibrate import noise_floor_of
+from orchestration.decide.compare.metrics import TAIL, metric_name
+from orchestration.decide.compare.noise import FILE_NAME, NoiseFloor
+from orchestration.decide.compare.results import BETTER, WORSE, Comparison, compare, percent
+from orchestration.latency.records.run import Run, read_run
+from orchestration.latency.results.wording import labels
 from orchestration.runs.folder import to_json
-from orchestration.runs.records import Run, read_run
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.variances import RUNS_NEEDED, as_constant, measured_noise
 

@@ -18,10 +18,11 @@ from numpy.typing import NDArray
 
 from orchestration.analysis.stats import NS_PER_MS, filled_buckets, half_width
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
-from orchestration.commands.chaos import results as chaos_results
 from orchestration.config.links import parse_links
-from orchestration.findings.configurations import configurations_of, response_times
-from orchestration.runs.records import read_manifest, read_run
+from orchestration.failover.chaos import results as chaos_results
+from orchestration.latency.records.run import read_run
+from orchestration.latency.results.configurations import configurations_of, response_times
+from orchestration.runs.manifest import read_manifest
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.comparisons import OK, UNKNOWN, run_interruptibly
 

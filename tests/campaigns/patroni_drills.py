@@ -11,7 +11,7 @@ from io import StringIO
 
 import psutil
 
-from orchestration.engines.base import faults
+from orchestration.engines.base.faults import injection
 from orchestration.system import processes
 from tests.campaigns.campaign import Violation, parser_of, removed, run_campaign
 from tests.cluster.drill.drills import running_drill
@@ -46,7 +46,7 @@ def crash_leader(stage, folder, k):
             senders = patroni.sql("SELECT pid FROM pg_stat_replication")
             processes.freeze([psutil.Process(pid) for (pid,) in senders])
             drills[0].wait_for_writes(stage.random.randint(20, 100))
-        faults.begin("crash", cluster, cluster.nodes[0])
+        injection.begin("crash", cluster, cluster.nodes[0])
         crashed_s = time.monotonic()
         cluster.promote("own")
         promotion_s = time.monotonic() - crashed_s

@@ -14,8 +14,8 @@ from rich.console import Console
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.commands.compare.noise import FILE_NAME, read_noise_floor
-from orchestration.runs.records import read_run
+from orchestration.decide.compare.noise import FILE_NAME, read_noise_floor
+from orchestration.latency.records.run import read_run
 from tests.campaigns import comparisons
 from tests.campaigns.campaign import Stage, Violation
 from tests.campaigns.variances import as_constant, components, measured_noise

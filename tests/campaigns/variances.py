@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 
 import numpy as np
 
-from orchestration.commands.compare.metrics import FIGURES, trials_by_configuration, values_of
-from orchestration.runs.records import Run
+from orchestration.decide.compare.metrics import FIGURES, trials_by_configuration, values_of
+from orchestration.latency.records.run import Run
 from orchestration.system.machine import machine
 from tests.orchestration.analysis.simulated_tables import Noise
 

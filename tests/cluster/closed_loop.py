@@ -11,8 +11,8 @@ import pytest
 
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.trials.locust import LocustRun, run_locust
-from orchestration.trials.locust_process import locust_spawner
+from orchestration.workload.locust import LocustRun, run_locust
+from orchestration.workload.locust_process import locust_spawner
 
 IMPORTS = "import os, time\nfrom locust import *\nfrom locust.exception import StopUser\n"
 

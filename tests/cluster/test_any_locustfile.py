@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.commands.worker import _own_copy
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import CustomRequest, CustomWorkload
 from orchestration.config.workers import WorkerOptions
 from orchestration.errors import UsageError
+from orchestration.latency.records.run import read_run
+from orchestration.latency.worker import _own_copy
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import MAX_REQUEST_NAMES
-from orchestration.runner.custom import read_locustfile
-from orchestration.runs.records import read_run
-from orchestration.trials.inspection import inspect_locustfile
-from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
-from orchestration.trials.worker_protocol import digest_of
-from orchestration.trials.workers import Workers
+from orchestration.workload.inspection import inspect_locustfile
+from orchestration.workload.locust import LoadgenError, LocustRun, run_locust
+from orchestration.workload.preparation import read_locustfile
+from orchestration.workload.worker_protocol import digest_of
+from orchestration.workload.workers import Workers
 from tests.cluster.background import tool
 from tests.cluster.closed_loop import application, run, spawn, write
 from tests.cluster.nodes import ROOT
@@ -338,7 +338,7 @@ def test_secrets_in_urls_are_masked_if_the_tool_is_gone(
     write, run, tmp_path, monkeypatch, processes
 ):
     """If the tool is killed, Locust still writes its files."""
-    monkeypatch.setattr("orchestration.trials.locust.mask_files", lambda _: None)
+    monkeypatch.setattr("orchestration.workload.locust.mask_files", lambda _: None)
     path = write("""
         SECRET = "hunter2"
         class Buyer(HttpUser):

@@ -18,14 +18,15 @@ import psycopg
 import pymysql
 import pytest
 
-from orchestration.commands.web.controller import Controller
+from orchestration.cluster.web.controller import Controller
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.target import parse_target
 from orchestration.engines.background import lookup
 from orchestration.engines.background.messages import Call, Reply, read_record
 from orchestration.engines.background.proxy import ClusterProxy
-from orchestration.engines.base import faults, ownership
+from orchestration.engines.base import ownership
 from orchestration.engines.base.failover_wording import quorum_of_clients
+from orchestration.engines.base.faults import injection
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.interface.administration import FailoverRequest
 from orchestration.engines.interface.context import ClusterContext
@@ -546,7 +547,7 @@ def crash_leader():
     """Kill the leader without `quorumeter node`."""
     with lookup.current().connect(ClusterContext()) as cluster:
         (leader,) = (node for node in cluster.nodes if node.url == cluster.leader_url)
-        faults.begin("crash", cluster, leader)
+        injection.begin("crash", cluster, leader)
 
 
 @pytest.mark.parametrize("engine", TO_K0)

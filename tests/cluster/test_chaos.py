@@ -15,11 +15,11 @@ import psutil
 import pytest
 
 from orchestration.cli.main import run as run_command
-from orchestration.commands.chaos.campaign import RESUME_LIMIT_S
-from orchestration.commands.chaos.plan import CLIENTS
-from orchestration.engines.base import faults
+from orchestration.engines.base.faults import injection
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.postgres import local as postgres
+from orchestration.failover.chaos.campaign import RESUME_LIMIT_S
+from orchestration.failover.chaos.plan import CLIENTS
 from orchestration.histories.files import read_history
 from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
@@ -228,7 +228,7 @@ def test_wipe_deletes_the_data_and_the_follower_with_the_most_is_promoted(tmp_pa
             for node in (first, third):
                 client.post(f"{leader.url}/admin/links/{node.node_id}", json={"state": "down"})
             client.put(f"{leader.url}/kv/a", json={"value": "1"}).raise_for_status()
-        faults.begin("wipe", cluster, leader)
+        injection.begin("wipe", cluster, leader)
         assert [node.data_dir.exists() for node in cluster.nodes] == [False, True, True, True]
         assert cluster.promote("most-received").leader_url == second.url
 
@@ -285,7 +285,7 @@ def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch
         monkeypatch.setattr(
             processes, "kill", lambda victims: (states.append(victims[0].status()), kill(victims))
         )
-        faults.begin("zone", cluster, cluster.nodes[0])
+        injection.begin("zone", cluster, cluster.nodes[0])
     finally:
         cluster.stop()
     assert states == [psutil.STATUS_STOPPED]

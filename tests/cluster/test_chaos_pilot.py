@@ -3,8 +3,8 @@
 import json
 
 from orchestration.cli.main import run
-from orchestration.commands.chaos import campaign, results
-from orchestration.commands.chaos.pilot import measure_cpu_share
+from orchestration.failover.chaos import campaign, results
+from orchestration.failover.chaos.pilot import measure_cpu_share
 
 
 def test_a_lowered_rate_is_used_recorded_and_resumed(tmp_path, monkeypatch, capsys):

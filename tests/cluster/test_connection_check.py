@@ -11,12 +11,12 @@ import pytest
 
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import CustomRequest, CustomWorkload
-from orchestration.runner import connection_check as rules
-from orchestration.runner.application import ApplicationError, running_application
-from orchestration.runner.connection_check import ConnectionCheck
-from orchestration.runner.custom import read_locustfile
-from orchestration.runner.idle_server import side_processes
 from orchestration.system.network import HOST, free_ports
+from orchestration.workload import connection_check as rules
+from orchestration.workload.application import ApplicationError, running_application
+from orchestration.workload.connection_check import ConnectionCheck
+from orchestration.workload.idle_server import side_processes
+from orchestration.workload.preparation import read_locustfile
 from tests.certificates import temporary_certificates
 
 DATABASE_URL = f"postgresql://owner@{HOST}:1/shop"

@@ -11,11 +11,11 @@ import psycopg
 import pytest
 
 from orchestration.analysis.links import same_links
-from orchestration.commands.web.controller import Controller
-from orchestration.commands.web.wording import status_of
-from orchestration.engines.interface.polling import wait_until
+from orchestration.cluster.web.controller import Controller
+from orchestration.cluster.web.wording import status_of
 from orchestration.engines.interface.registry import find
 from orchestration.engines.lifecycle import open_cluster
+from orchestration.system.polling import wait_until
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.runbooks.stock import SECRET, StockPostgres
 

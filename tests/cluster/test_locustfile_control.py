@@ -9,9 +9,9 @@ from orchestration.errors import ExitCode, UsageError
 from orchestration.load.contract.behavior import LONGEST_HEAD_START_S
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.system.network import free_ports
-from orchestration.trials.inspection import inspect_locustfile
-from orchestration.trials.locust import LoadgenError, own_exit_code
-from orchestration.trials.workers import Workers
+from orchestration.workload.inspection import inspect_locustfile
+from orchestration.workload.locust import LoadgenError, own_exit_code
+from orchestration.workload.workers import Workers
 from tests.cluster.background import tool
 from tests.cluster.closed_loop import application, run, spawn, write
 from tests.cluster.web import playing

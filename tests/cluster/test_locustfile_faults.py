@@ -6,9 +6,9 @@ import pytest
 
 from orchestration.config.workers import WorkerOptions
 from orchestration.load.contract.first_failures import read_first_failures
-from orchestration.trials.inspection import inspect_locustfile
-from orchestration.trials.locust import LoadgenError
-from orchestration.trials.workers import Workers
+from orchestration.workload.inspection import inspect_locustfile
+from orchestration.workload.locust import LoadgenError
+from orchestration.workload.workers import Workers
 from tests.cluster.plain_users import run, server, spawn, sweep, write
 from tests.cluster.small_application import sweep as sweep_with_app
 from tests.cluster.tool import run_folder
@@ -73,7 +73,7 @@ def test_a_variables_value_reaches_no_file_and_no_terminal(tool, write, require_
 
 def test_a_killed_load_leaves_no_secret(run, tmp_path, monkeypatch):
     """The tool is gone too, so it masks nothing."""
-    monkeypatch.setattr("orchestration.trials.locust.mask_files", lambda _: None)
+    monkeypatch.setattr("orchestration.workload.locust.mask_files", lambda _: None)
     killer = """
 import gevent
 from locust import stats

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from orchestration.engines.interface.registry import find
-from orchestration.trials.pgbench import find_pgbench
+from orchestration.workload.pgbench import find_pgbench
 from tests.cluster.tool import assert_told, rows_of, run_folder
 from tests.cluster.witnesses import Locustfile, Pgbench, Proxy, Stall
 

@@ -11,13 +11,13 @@ import msgspec
 import pytest
 
 from orchestration.analysis.stats import describe_ms
-from orchestration.commands.sweep.next_command import suggest_search
 from orchestration.config.request import SweepRequest
 from orchestration.errors import UsageError
-from orchestration.findings.full_machine import is_machine_full
-from orchestration.runner.custom import read_workload
-from orchestration.runs.records import TrialRow, read_run
-from orchestration.trials.locust import LoadgenError
+from orchestration.latency.records.run import TrialRow, read_run
+from orchestration.latency.results.full_machine import is_machine_full
+from orchestration.latency.sweep.next_command import suggest_search
+from orchestration.workload.locust import LoadgenError
+from orchestration.workload.preparation import read_workload
 from tests.cluster.plain_users import WRITER, run, server, spawn, sweep, write
 from tests.cluster.tool import rows_of, run_folder, wait_rows
 

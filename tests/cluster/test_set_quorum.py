@@ -10,7 +10,7 @@ from copy import replace
 import pytest
 
 from orchestration import shell
-from orchestration.engines.base import journal, quorum_command
+from orchestration.engines.base.cleanup import journal, quorum_command
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError, ExitCode

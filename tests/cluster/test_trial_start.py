@@ -6,9 +6,9 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from orchestration.findings.settling import may_depend_on_age
-from orchestration.runs.records import read_run
-from orchestration.trials.locust import LoadgenError
+from orchestration.latency.records.run import read_run
+from orchestration.latency.results.settling import may_depend_on_age
+from orchestration.workload.locust import LoadgenError
 from tests.cluster.plain_users import WRITER, run, server, spawn, sweep, write
 from tests.cluster.small_application import sweep as sweep_with_app
 from tests.cluster.tool import rows_of, run_folder

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from orchestration.commands.web.coordinator import MOST_WAITING_CLICKS
+from orchestration.cluster.web.coordinator import MOST_WAITING_CLICKS
 from orchestration.text import ABSENT
 from tests.cluster.background import served, tool
 from tests.cluster.nodes import wait_until

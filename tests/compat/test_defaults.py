@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.runner import custom
+from orchestration.workload import preparation
 from tests.compat import plans
 from tests.compat.baseline import BREAKS, FOLDER
 
@@ -28,7 +28,7 @@ def plan_of(tmp_path_factory):
     folder = tmp_path_factory.mktemp("defaults")
     with chdir(folder):
         plans.write_inputs(ROOT)
-    inspect, inspected = custom.inspect_locustfile, {}
+    inspect, inspected = preparation.inspect_locustfile, {}
 
     def inspect_once(path, arguments, environment, **options):
         """Each inspection starts Locust. None of these files reads the environment."""
@@ -44,7 +44,7 @@ def plan_of(tmp_path_factory):
     shutil.copy(FOLDER / "my-experiment.toml", folder)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("QUORUMETER_STATE_DIR", str(folder / "state"))
-        patch.setattr(custom, "inspect_locustfile", inspect_once)
+        patch.setattr(preparation, "inspect_locustfile", inspect_once)
         yield plan_of
 
 

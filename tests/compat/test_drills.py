@@ -96,7 +96,7 @@ def test_drill_without_its_final_check_is_finished(
 ):
     require_server("postgres")
     monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
-    monkeypatch.setattr("orchestration.commands.drill.cleanup.SEARCH_LIMIT_S", 0)
+    monkeypatch.setattr("orchestration.failover.drill.live.cleanup.SEARCH_LIMIT_S", 0)
     events = folder / "events.jsonl"
     events.write_bytes(b"".join(events.read_bytes().splitlines(keepends=True)[:-1]))
     table = json.loads((folder / "manifest.json").read_bytes())["plan"]["table"]

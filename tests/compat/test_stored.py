@@ -21,16 +21,16 @@ import pytest
 
 from orchestration.analysis.stats import describe_ms, merge_histograms
 from orchestration.cli.main import run
-from orchestration.commands.chaos import command as chaos
 from orchestration.engines.kv.client import NodeClient
 from orchestration.errors import ClusterError
-from orchestration.runs.records import read_run, response_histogram
+from orchestration.failover.chaos import command as chaos
+from orchestration.latency.records.run import read_run, response_histogram
 from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, python_path, wait_until
 from tests.compat.summaries import assert_contains, kept_fields
-from tests.orchestration.commands.sweep.unmeasured import measure_nothing
+from tests.orchestration.latency.sweep.unmeasured import measure_nothing
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 

@@ -23,9 +23,9 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import orchestration
 from orchestration.analysis.links import same_links
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.lifecycle import open_cluster
+from orchestration.system.polling import wait_until
 
 PASSWORD = "example"
 TWO_STANDBYS = "--engine postgres --followers 2 --delay 1:3 --ack fsync --k 0,1"

@@ -20,10 +20,10 @@ from unittest.mock import patch
 import msgspec
 
 from orchestration.cli.main import run as run_command
-from orchestration.commands.advise.advice_file import AdviceFile
+from orchestration.decide.advise.advice_file import AdviceFile
+from orchestration.latency.records.run import read_run
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console
 from tests.docs import application_guide
 from tests.docs.pages import ROOT
@@ -187,7 +187,7 @@ def below(heading, page, with_part):
 
 
 def with_shop(page):
-    manual = "orchestration.commands.rehearsal.report.manual_folder"
+    manual = "orchestration.failover.rehearsal.report.manual_folder"
     with application_guide.in_shop(), patch(manual, return_value=PurePosixPath(".../docs")):
         folders = sorted(Path("reports/rehearsal").iterdir())
         for heading, folder in zip(application_guide.REHEARSALS, folders, strict=True):

@@ -2,11 +2,11 @@
 
 import re
 
-from orchestration.commands.advise.requirements import MEASURED
-from orchestration.commands.chaos.report import RULES
-from orchestration.commands.gallery import STORIES
-from orchestration.engines.base.faults import FAULTS, injectable
+from orchestration.decide.advise.choice.requirements import MEASURED
+from orchestration.engines.base.faults.injection import FAULTS, injectable
 from orchestration.engines.interface.registry import ENGINES
+from orchestration.failover.chaos.report import RULES
+from orchestration.failover.reproduce import STORIES
 from tests.docs.pages import ROOT, inline_code_of, table_after
 from tests.orchestration.engines.runbooks.memos import memo_for
 

@@ -26,7 +26,7 @@ def names_covering(ci, *paths):
 
 
 def test_every_check_that_covers_a_change_is_listed(ci):
-    names = names_covering(ci, "orchestration/commands/rehearsal/watch.py", "kv_app/api/ops.py")
+    names = names_covering(ci, "orchestration/failover/rehearsal/watch.py", "kv_app/api/ops.py")
     rehearsals = [f"rehearsals:test_{name}" for name in ("faults", "healthy", "writes")]
     assert names == ["fuzz", *rehearsals]
     assert names_covering(ci, "README.md") == []

@@ -3,8 +3,8 @@
 from typing import get_args
 
 from orchestration.analysis import changes
-from orchestration.commands.compare import results as compare_results
-from orchestration.commands.compare.report import UNCONFIRMED
+from orchestration.decide.compare import results as compare_results
+from orchestration.decide.compare.report import UNCONFIRMED
 from orchestration.errors import ExitCode
 from tests.docs.pages import ROOT, fields_below, table_after
 

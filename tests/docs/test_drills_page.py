@@ -14,12 +14,13 @@ import pytest
 from rich.filesize import decimal
 
 from orchestration.cli.main import cli
-from orchestration.commands.drill import monitor, pool, reader, records, trigger, writers
-from orchestration.commands.drill.records import NS_PER_S
-from orchestration.commands.drill.sentences import SYMPTOMS
 from orchestration.engines.interface import probe
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
+from orchestration.failover.drill import records
+from orchestration.failover.drill.live import monitor, pool, reader, trigger, writers
+from orchestration.failover.drill.records import NS_PER_S
+from orchestration.failover.drill.sentences import SYMPTOMS
 from orchestration.system import user_command
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill import advice

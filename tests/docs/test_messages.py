@@ -8,16 +8,10 @@ import pytest
 import uvicorn
 
 from orchestration.cli.main import cli
-from orchestration.commands.advise import requirements
 from orchestration.config import cluster, limits, links, thresholds, workers
+from orchestration.decide.advise.choice import requirements
 from orchestration.errors import UsageError
-from tests.docs.options import (
-    LOCUSTS_OWN,
-    PGBENCHS_OWN,
-    load_options,
-    options_of,
-    unknown_words,
-)
+from tests.docs.options import LOCUSTS_OWN, PGBENCHS_OWN, load_options, options_of, unknown_words
 from tests.docs.pages import ROOT
 from tests.docs.texts import FILLED_IN, SOURCES, TEXTS
 

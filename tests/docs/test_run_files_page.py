@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from orchestration.errors import ExitCode, of_signal
-from orchestration.runs import timeline
+from orchestration.latency.records import timeline
 from tests.docs import example
 from tests.docs.pages import ROOT, table_after
 

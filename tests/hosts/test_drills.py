@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from orchestration.commands.drill.sentences import delay_remedy
+from orchestration.failover.drill.sentences import delay_remedy
 from tests.cluster.drill.drills import running_drill, wait_for
 from tests.hosts.databases import FOLLOWERS, PASSWORD, Galera, Mariadb, Mongodb, Postgres, Redis
 from tests.hosts.witness import writing

@@ -1,7 +1,7 @@
 """docs/examples/crash.sh on a real Patroni."""
 
 from orchestration import shell
-from orchestration.engines.base import faults
+from orchestration.engines.base.faults import injection
 from tests.cluster.drill.drills import running_drill
 from tests.cluster.drill.hosts import KILL, SCRIPT, START, STOP, Hosts
 from tests.cluster.drill.patroni import running_patroni
@@ -18,7 +18,7 @@ def test_two_crashes_of_patroni_and_an_interrupted_third(require_server, require
         def carry_out(member, action):
             index = cluster.index_of(member)
             if action == KILL:
-                faults.begin("crash", cluster, cluster.nodes[index])
+                injection.begin("crash", cluster, cluster.nodes[index])
             elif action == START:
                 cluster._children[index].wait()
                 cluster.rejoin(index)

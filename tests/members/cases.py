@@ -8,11 +8,11 @@ from urllib.parse import urlsplit
 
 from orchestration.analysis.links import same_links
 from orchestration.engines.etcd.cluster import options_of
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.kv.client import by_url
 from orchestration.engines.valkey.client import ask
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 from tests.campaigns.interruptions import owner
 
 TIMEOUT_S = 40

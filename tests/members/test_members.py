@@ -12,7 +12,7 @@ import pytest
 
 from orchestration.cli.main import cli
 from orchestration.engines.interface import registry
-from orchestration.engines.interface.polling import holds_within
+from orchestration.system.polling import holds_within
 from tests.campaigns.interruptions import owner
 from tests.cluster.tool import Tool, rows_of, run_folder
 from tests.cluster.web import Web

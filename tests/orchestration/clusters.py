@@ -6,7 +6,7 @@ from orchestration.analysis.links import same_links
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Local
 from orchestration.engines.lifecycle import create_cluster
-from orchestration.runs.records import Manifest
+from orchestration.latency.records.run import Manifest
 
 _OF_CONTEXT = {field.name for field in fields(ClusterContext)}
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestration.runs.records import read_run
+from orchestration.latency.records.run import read_run
 from tests.orchestration.open_files import Windows
 from tests.orchestration.report import simulated
 

@@ -1,8 +1,8 @@
 """Builds requests from flat options, as a command line has them."""
 
-from orchestration.commands.chaos.plan import ChaosRequest
 from orchestration.config.cluster import FIELDS, ClusterRequest
 from orchestration.config.request import SweepRequest
+from orchestration.failover.chaos.plan import ChaosRequest
 
 
 def _nested(options):

@@ -17,7 +17,7 @@ from orchestration.engines.interface.registry import ENGINES
 ROOT = Path(__file__).parents[2]
 EXEMPT_FOLDERS = (
     "orchestration/engines",
-    "orchestration/load/contract/mysql",
+    "orchestration/load/connections/mysql",
     "orchestration/load/drivers",
     "orchestration/runs/migration",
 )

@@ -4,11 +4,11 @@ from copy import replace
 
 import pytest
 
+from orchestration.latency.records.reasons import Code, Reason
+from orchestration.latency.results.hgrm import to_hgrm
+from orchestration.latency.trials.audit import audit
 from orchestration.load.contract.histogram import END_NS, LatencyCounts
-from orchestration.report.hgrm import to_hgrm
-from orchestration.runs.reasons import Code, Reason
-from orchestration.trials.audit import audit
-from tests.orchestration.trials.audited import GOOD
+from tests.orchestration.latency.trials.audited import GOOD
 
 
 def test_histogram_omits_a_value_beyond_its_format():

@@ -16,10 +16,10 @@ import pytest
 
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import holds_within, wait_until
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.runner.application import running_application
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import holds_within, wait_until
+from orchestration.workload.application import running_application
 from tests.cluster.tool import Tool
 from tests.docs.pages import ROOT, code_after
 

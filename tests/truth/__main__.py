@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 from rich.table import Table
 
+from orchestration.latency.records.run import TrialRow
 from orchestration.load.contract.results import TrialResult
-from orchestration.runs.records import TrialRow
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.truth.conditions import Condition, draw
 from tests.truth.instrument import is_quoted, load_plan_of, measure

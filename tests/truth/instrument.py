@@ -7,15 +7,15 @@ from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.engines.interface.replica_check import Parity
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import ClusterInfo
-from orchestration.findings.validity import refusal
+from orchestration.latency.records.run import MachineUse, TrialRow
+from orchestration.latency.results.validity import refusal
+from orchestration.latency.trials.machine import MachineWatch
+from orchestration.latency.trials.row import empty_result, trial_row
+from orchestration.latency.trials.watch import Observations
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import TrialResult
-from orchestration.runs.records import MachineUse, TrialRow
 from orchestration.system.cores import Cores
-from orchestration.trials.locust import LoadgenError, load_plan, make_runner
-from orchestration.trials.machine import MachineWatch
-from orchestration.trials.row import empty_result, trial_row
-from orchestration.trials.watch import Observations
+from orchestration.workload.locust import LoadgenError, load_plan, make_runner
 from tests.truth.conditions import WARMUP_S, Condition
 from tests.truth.store import Store
 

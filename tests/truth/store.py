@@ -14,12 +14,12 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import ClusterError
 from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.workload import arrival_offsets_ns
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 from tests.truth.conditions import Condition
 
 SOURCE = Path(__file__).with_name("stub.c")

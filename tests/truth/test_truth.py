@@ -9,11 +9,11 @@ from http.client import HTTPConnection
 import numpy as np
 import pytest
 
+from orchestration.latency.records.run import MachineUse
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.plan import MIN_VALUE_BYTES, NS_PER_S, LoadPlan, Share
 from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.workload import arrival_offsets_ns, value_maker
-from orchestration.runs.records import MachineUse
 from tests.truth.__main__ import finding_of, true_times
 from tests.truth.conditions import CLIENTS, RATES_PER_S, Stall, draw
 from tests.truth.instrument import load_plan_of, row_of

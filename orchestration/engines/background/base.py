@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import ClassVar, Self
 
-from orchestration.engines.base import node_actions
+from orchestration.engines.base.faults import node_actions
 from orchestration.engines.base.state import StateFile
 from orchestration.engines.interface.administration import Administration
 from orchestration.engines.interface.context import ClusterContext

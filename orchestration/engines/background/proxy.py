@@ -20,7 +20,6 @@ from orchestration.engines.background.messages import (
     read_record,
 )
 from orchestration.engines.base.state import StateFile
-from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import known
 from orchestration.engines.interface.replica_check import Parity, abandon_if_unwanted
@@ -29,6 +28,7 @@ from orchestration.errors import ClusterError, OutcomeUnknownError
 from orchestration.json_lines import Channel, ChannelError
 from orchestration.system import processes
 from orchestration.system.network import HOST
+from orchestration.system.polling import POLL_S
 
 CONNECT_TIMEOUT_S = 5.0
 # Longer than an election or the copy of a node's data.

@@ -21,13 +21,13 @@ from orchestration.engines.base.startup import running_cluster, without_client_v
 from orchestration.engines.base.state import StateFile
 from orchestration.engines.interface.administration import Administration
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelError
 from orchestration.system import processes
 from orchestration.system.network import HOST
+from orchestration.system.polling import holds_within
 from orchestration.system.processes import ProcessMark
 from orchestration.text import count
 

@@ -26,11 +26,11 @@ from functools import partial
 from typing import Any
 
 from orchestration.engines.base import failover_wording as wording
-from orchestration.engines.base import faults
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.derived_status import status_of
+from orchestration.engines.base.faults import injection
+from orchestration.engines.base.faults.node_actions import kill_left_behind, left_behind
 from orchestration.engines.base.local import MISSED_FAILOVER
-from orchestration.engines.base.node_actions import kill_left_behind, left_behind
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.interface.administration import (
     Administration,
@@ -54,13 +54,13 @@ from orchestration.engines.interface.capabilities import (
     quorum_setting_of,
 )
 from orchestration.engines.interface.engine import OWN_RULE
-from orchestration.engines.interface.polling import holds_within, wait_until
 from orchestration.engines.interface.protocol import Cluster, FailoverCluster, for_failovers
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.engines.interface.status import ClusterStatus, Leftover, NodeState, NodeStatus
 from orchestration.errors import ClusterError, UsageError, bad_value
+from orchestration.system.polling import holds_within, wait_until
 from orchestration.system.terminal import print_note
 from orchestration.text import count, exact, ms, plural
 
@@ -524,7 +524,7 @@ class ClusterAdministration(Administration):
         """Make sure that the leader cannot accept another write, and return its name."""
         (leader,) = (node for node in cluster.nodes if node.url == cluster.leader_url)
         with suppress(ClusterError):  # it is not running
-            faults.begin("crash", cluster, leader)
+            injection.begin("crash", cluster, leader)
             time.sleep(DRAIN_S + max(self._spec.delay_ms or NO_DELAY_MS) / 1_000)
         return leader.node_id
 

@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from orchestration.engines.base.changes import RestoredCluster
-from orchestration.engines.base.derived_status import observe
-from orchestration.engines.base.quorum_command import (
+from orchestration.engines.base.cleanup.changes import RestoredCluster
+from orchestration.engines.base.cleanup.quorum_command import (
     ClientQuorumCommand,
     ServerQuorumCommand,
     refuse_unrestored,
 )
+from orchestration.engines.base.derived_status import observe
 from orchestration.engines.interface.capabilities import (
     CountsClientWaits,
     ShowsQuorum,
@@ -31,15 +31,8 @@ from orchestration.engines.interface.replica_check import (
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Relation, Role, Server, relate
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.engines.interface.status import (
-    ClusterInfo,
-    ClusterStatus,
-    Positions,
-    Quorum,
-)
-from orchestration.engines.interface.unknown import (
-    HiddenQuorum,
-)
+from orchestration.engines.interface.status import ClusterInfo, ClusterStatus, Positions, Quorum
+from orchestration.engines.interface.unknown import HiddenQuorum
 from orchestration.errors import (
     CleanupError,
     ClusterError,

@@ -16,13 +16,12 @@ from typing import IO, ClassVar
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.base.delayed_links import DelayedLinks
 from orchestration.engines.base.derived_status import observe
+from orchestration.engines.base.links.delayed_links import DelayedLinks
 from orchestration.engines.base.ownership import make_home, make_runnable, unprivileged
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.runbook import Policy
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec, Local
 from orchestration.engines.interface.status import (
@@ -38,6 +37,7 @@ from orchestration.errors import ClusterError, PortTakenError, bad_value
 from orchestration.system import processes, servers
 from orchestration.system.forking import Process
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 from orchestration.system.servers import Server, StopSignal
 from orchestration.system.watchdog import Watchdog
 from orchestration.text import count, plural

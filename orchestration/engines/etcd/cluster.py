@@ -20,13 +20,13 @@ from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.engine import Engine
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.server import Role, Server
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 
 ANSWER_TIMEOUT_S = 5.0
 # The range of all keys with our prefix: "0" is the character after "/".

@@ -27,10 +27,10 @@ from typing import Literal, Protocol, Self, get_args
 import msgspec
 
 from orchestration.engines.interface.capabilities import positions_of
-from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.engines.interface.status import FollowerPosition, Node, Positions
 from orchestration.errors import ClusterError
+from orchestration.system.polling import POLL_S
 from orchestration.text import count
 
 # From best to worst: a cluster has the status of its worst replica.

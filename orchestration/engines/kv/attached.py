@@ -7,7 +7,6 @@ from itertools import pairwise
 
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import RETRY_S, holds_within, wait_until
 from orchestration.engines.interface.replica_check import Parity, compare_contents
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.spec import ClusterSpec
@@ -33,6 +32,7 @@ from orchestration.errors import (
     UsageError,
 )
 from orchestration.system import network
+from orchestration.system.polling import RETRY_S, holds_within, wait_until
 from orchestration.text import count
 
 READY_TIMEOUT_S = 10.0

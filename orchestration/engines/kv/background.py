@@ -19,7 +19,6 @@ from orchestration.engines.base.startup import running_cluster
 from orchestration.engines.base.state import StateFile
 from orchestration.engines.interface.administration import Administration
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose
 from orchestration.engines.interface.status import Node
@@ -34,6 +33,7 @@ from orchestration.errors import ClusterError, UsageError
 from orchestration.input_files import STATE, read_json
 from orchestration.system import processes
 from orchestration.system.files import replace_file
+from orchestration.system.polling import holds_within
 from orchestration.system.processes import ProcessMark
 from orchestration.system.servers import Server
 from orchestration.system.watchdog import Watchdog

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from orchestration import shell
 from orchestration.engines.interface.context import ClusterContext
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.spec import Attached, ClusterSpec, Compose
 from orchestration.engines.interface.status import Node
 from orchestration.engines.kv import KV
@@ -19,6 +18,7 @@ from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.errors import ClusterError, PortTakenError
 from orchestration.system.files import replace_file
+from orchestration.system.polling import wait_until
 from orchestration.system.watchdog import Watchdog
 
 COMPOSE_FILE = Path(__file__).resolve().parents[3] / "docker-compose.yml"

@@ -9,10 +9,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from orchestration.engines.base import record
-from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.base.cleanup import record
 from orchestration.engines.kv.client import CONTROL_TIMEOUT_S, LOOK_TIMEOUT_S, NodeClient
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError
+from orchestration.system.polling import holds_within
 
 RECORD_KEY: Final = "quorumeter-run"
 QUESTION_KEY: Final = "quorumeter-question"

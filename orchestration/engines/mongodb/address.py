@@ -13,9 +13,7 @@ from orchestration.engines.interface.address import (
     with_parameters,
 )
 from orchestration.errors import UsageError
-from orchestration.load.contract.mongodb import (
-    options_of,
-)
+from orchestration.load.connections.mongodb import options_of
 
 DEFAULT_PORT: Final = 27017
 SRV_SCHEME: Final = "mongodb+srv"

@@ -7,11 +7,7 @@ from typing import TYPE_CHECKING, Any
 from orchestration.engines.interface.address import join_host
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.load.contract.mongodb import (
-    CLIENT_ADDRESS_TAG,
-    CONNECT_TIMEOUT_MS,
-    reply_of,
-)
+from orchestration.load.connections.mongodb import CLIENT_ADDRESS_TAG, CONNECT_TIMEOUT_MS, reply_of
 
 if TYPE_CHECKING:
     from pymongo import MongoClient
@@ -31,7 +27,7 @@ def create_client(
     """Return a client that connects in the background; call this within `translated_errors`."""
     import pymongo  # noqa: PLC0415 - slow to import
 
-    from orchestration.load.contract.mongodb_tls import tls_listeners  # noqa: PLC0415 - as above
+    from orchestration.load.connections.mongodb_tls import tls_listeners  # noqa: PLC0415 - as above
 
     parts = ConnectionString.split(url)
     needs_password = parts.options.get("authmechanism", "SCRAM").startswith("SCRAM")

@@ -19,23 +19,18 @@ from orchestration.engines.base.cluster import by_location
 from orchestration.engines.base.connections import ConnectedCluster, close_all
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.base.ownership import write_secret
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.probe import TABLE_PREFIX
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Server
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.mongodb import MONGODB, runbook
 from orchestration.engines.mongodb.address import ConnectionString, w_of
-from orchestration.engines.mongodb.client import (
-    create_client,
-    find_primary,
-    translated_errors,
-)
+from orchestration.engines.mongodb.client import create_client, find_primary, translated_errors
 from orchestration.engines.mongodb.privileges import grant, missing_roles
 from orchestration.engines.mongodb.revealed import reveal
 from orchestration.engines.mongodb.server import server_from
 from orchestration.errors import ClusterError, RefusedError, UsageError
-from orchestration.load.contract.mongodb import (
+from orchestration.load.connections.mongodb import (
     CLIENT_ADDRESS_TAG,
     CONNECT_TIMEOUT_MS,
     DATABASE,
@@ -44,6 +39,7 @@ from orchestration.load.contract.mongodb import (
     reply_of,
 )
 from orchestration.system.network import HOST
+from orchestration.system.polling import wait_until
 from orchestration.text import count
 
 if TYPE_CHECKING:

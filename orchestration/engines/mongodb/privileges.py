@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from orchestration.load.contract.mongodb import DATABASE
+from orchestration.load.connections.mongodb import DATABASE
 
 
 class Role(NamedTuple):

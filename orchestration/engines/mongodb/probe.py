@@ -26,7 +26,6 @@ from pymongo import errors
 from pymongo.server_description import ServerDescription
 
 from orchestration.engines.interface.address import join_host
-from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -52,13 +51,14 @@ from orchestration.engines.mongodb.client import (
 )
 from orchestration.engines.mongodb.revealed import W, reveal
 from orchestration.engines.mongodb.server import server_from
-from orchestration.load.contract.mongodb import (
+from orchestration.load.connections.mongodb import (
     DATABASE,
     NO_RETRIES,
     NOT_WRITABLE_PRIMARY,
     had_no_effect,
     reply_of,
 )
+from orchestration.system.polling import holds_within
 
 _CLOSE_TIMEOUT_S: Final = 1.0
 _DISCOVERY_TIMEOUT_S: Final = 1.0

@@ -27,7 +27,7 @@ from orchestration.engines.mongodb.revealed import (
     VOTERS,
     W,
 )
-from orchestration.load.contract.mongodb import WAIT_TIMEOUT_MS, options_of
+from orchestration.load.connections.mongodb import WAIT_TIMEOUT_MS, options_of
 from orchestration.text import count
 
 _COUNT_WAITS: Final = 'db.adminCommand({"serverStatus": 1}).metrics.getLastError.wtime.num'

@@ -55,7 +55,7 @@ class MysqlFamily(Engine):
         return replace(hidden, can_sweep=False) if hidden else None
 
     def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:
-        from orchestration.load.contract.mysql import url  # noqa: PLC0415 - on demand
+        from orchestration.load.connections.mysql import url  # noqa: PLC0415 - on demand
 
         database = url.database_of(spec.attached.url) if spec.attached else LOCAL_DATABASE
         return url.with_database(leader_url, database)

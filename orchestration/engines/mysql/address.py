@@ -38,7 +38,7 @@ from orchestration.engines.interface.address import (
 )
 from orchestration.errors import UsageError
 from orchestration.input_files import CERTIFICATE, CREDENTIALS, read_bytes
-from orchestration.load.contract.mysql.url import (
+from orchestration.load.connections.mysql.url import (
     DEFAULT_PORT,
     LAST_PORT,
     LOCALHOST,

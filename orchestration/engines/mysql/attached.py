@@ -10,9 +10,9 @@ from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.base.journal import recorded_settings
-from orchestration.engines.base.journal_migration import key_in_use
-from orchestration.engines.base.record import Record
+from orchestration.engines.base.cleanup.journal import recorded_settings
+from orchestration.engines.base.cleanup.journal_migration import key_in_use
+from orchestration.engines.base.cleanup.record import Record
 from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.managers import service_named
 from orchestration.engines.interface.revealed import Revealed
@@ -33,7 +33,7 @@ from orchestration.engines.mysql.queries import (
 from orchestration.engines.mysql.revealed import reveal, short_timeout
 from orchestration.engines.mysql.server import IDENTITY, server_from
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.load.contract.mysql import read_only
+from orchestration.load.connections.mysql import read_only
 from orchestration.text import series
 
 # What a run does to its table. There is no table of this name, so that these statements only fail,

@@ -17,15 +17,15 @@ from orchestration.engines.base.local import LocalCluster, check_rule, choose, p
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
-from orchestration.engines.interface.polling import wait_until, with_retries
 from orchestration.engines.interface.status import Promotion
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
 from orchestration.engines.mysql.address import USER
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
 from orchestration.errors import ClusterError
-from orchestration.load.contract.mysql.read_only import LOCAL_COMMENT
+from orchestration.load.connections.mysql.read_only import LOCAL_COMMENT
 from orchestration.system.network import HOST
+from orchestration.system.polling import wait_until, with_retries
 
 ACCOUNTS_FILE = "accounts.sql"
 # The account that makes a server read-only, which our usual one may no longer be permitted to do.

@@ -47,13 +47,13 @@ from orchestration.engines.mysql.revealed import (
 )
 from orchestration.engines.mysql.server import IDENTITY, server_from
 from orchestration.errors import UsageError
-from orchestration.load.contract.mysql.connector import (
+from orchestration.load.connections.mysql.connector import (
     GOING_AWAY,
     Connector,
     error_number,
     message_of,
 )
-from orchestration.load.contract.mysql.url import database_of
+from orchestration.load.connections.mysql.url import database_of
 
 Rows = list[tuple[Any, ...]]
 

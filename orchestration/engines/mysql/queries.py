@@ -13,15 +13,15 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.connections import ConnectedCluster
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError, UsageError
-from orchestration.load.contract.mysql.url import server_of
+from orchestration.load.connections.mysql.url import server_of
+from orchestration.system.polling import wait_until
 
 if TYPE_CHECKING:
     import pymysql  # noqa: F401 - for the base class
 
-    from orchestration.load.contract.mysql.connector import Connector
+    from orchestration.load.connections.mysql.connector import Connector
 
 
 READ_TIMEOUT_S = 5
@@ -196,7 +196,7 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
         connector = self._connector(url)
         import pymysql  # noqa: PLC0415 - slow to import
 
-        from orchestration.load.contract.mysql.connector import is_from_server  # noqa: PLC0415
+        from orchestration.load.connections.mysql.connector import is_from_server  # noqa: PLC0415
 
         try:
             if url not in self._connections:
@@ -215,7 +215,7 @@ class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
 
     def _connector(self, url: str) -> Connector:
         """Return the connector for a URL, which names everything that the login needs."""
-        from orchestration.load.contract.mysql.connector import Connector  # noqa: PLC0415
+        from orchestration.load.connections.mysql.connector import Connector  # noqa: PLC0415
 
         login = url, self.secret
         if login not in self._connectors:

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from orchestration.engines.base import record
-from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.base.cleanup import record
 from orchestration.engines.mysql.queries import DENIED, error_code
 from orchestration.errors import ClusterError
+from orchestration.system.polling import holds_within
 
 CREATE: Final = """
 CREATE TABLE IF NOT EXISTS quorumeter.run (id INT PRIMARY KEY, record TEXT NOT NULL)

@@ -33,7 +33,7 @@ from orchestration.engines.mysql.revealed import (
     configured_k,
     short_timeout,
 )
-from orchestration.load.contract.mysql.url import database_of, with_database
+from orchestration.load.connections.mysql.url import database_of, with_database
 from orchestration.text import count, exact
 
 LONGEST_TIMEOUT_MS = 2**32 - 1

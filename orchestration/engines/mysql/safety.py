@@ -2,10 +2,10 @@
 
 from typing import TYPE_CHECKING, Final
 
-from orchestration.load.contract.mysql.url import TlsMode
+from orchestration.load.connections.mysql.url import TlsMode
 
 if TYPE_CHECKING:
-    from orchestration.load.contract.mysql.connector import Connector
+    from orchestration.load.connections.mysql.connector import Connector
 
 FILTERED: Final = (
     "binlog-do-db or binlog-ignore-db keeps the test table out of the binary log. Its commits "

@@ -14,10 +14,10 @@ from urllib.parse import urlsplit
 
 from orchestration.analysis.guarantees import majority_quorum
 from orchestration.engines.base.local import ElectingCluster
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 
 ANSWER_TIMEOUT_S = 5.0
 ELECTION_POLL_S = 0.25

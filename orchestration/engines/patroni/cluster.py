@@ -16,7 +16,6 @@ from orchestration.engines.base.ownership import make_runnable, make_runnable_sc
 from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import ClusterInfo
 from orchestration.engines.patroni import SERVER, runbook
 from orchestration.engines.postgres.local import (
@@ -31,6 +30,7 @@ from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
+from orchestration.system.polling import wait_until
 from orchestration.system.servers import Server
 
 # The shortest times that Patroni allows, in seconds; its defaults are 30, 10, 10 and 300. With

@@ -10,9 +10,8 @@ from typing import Any, NamedTuple
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.base.record import Record
+from orchestration.engines.base.cleanup.record import Record
 from orchestration.engines.interface.managers import service_named
-from orchestration.engines.interface.polling import holds_within
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.server import Role, Server, is_same_process
 from orchestration.engines.interface.status import FollowerPosition, Leftover, Positions, Quorum
@@ -45,6 +44,7 @@ from orchestration.engines.postgres.syntax import (
     standby_names,
 )
 from orchestration.errors import ClusterError, RefusedError
+from orchestration.system.polling import holds_within
 from orchestration.text import exact, series
 
 IS_PRIMARY_WITH_SCHEMA = (

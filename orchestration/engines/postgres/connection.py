@@ -8,7 +8,7 @@ import psycopg
 from psycopg.abc import PQGen
 from psycopg.conninfo import conninfo_to_dict
 
-from orchestration.load.contract.postgres import connection_defaults
+from orchestration.load.connections.postgres import connection_defaults
 
 # A standby rejects every query of a serializable transaction, which can be the default. This lasts
 # only for the query that it precedes, so it is safe through a pooler.

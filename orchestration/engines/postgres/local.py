@@ -14,13 +14,13 @@ from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, 
 from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.programs import tool_of
 from orchestration.engines.base.scripts import run_client
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import Node, Promotion
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.queries import SETTING, PostgresServers
 from orchestration.engines.postgres.syntax import quorum_of
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
+from orchestration.system.polling import wait_until
 
 USER = "quorumeter"
 PARAMETERS = {

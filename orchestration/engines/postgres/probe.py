@@ -48,7 +48,7 @@ from orchestration.engines.postgres.restoring import statements_to_drop
 from orchestration.engines.postgres.revealed import reveal
 from orchestration.engines.postgres.server import POOLED_IDENTITY, server_from
 from orchestration.engines.postgres.syntax import literal
-from orchestration.load.contract.postgres import GOING_AWAY, is_canceled_wait
+from orchestration.load.connections.postgres import GOING_AWAY, is_canceled_wait
 
 # Pgpool-II would otherwise send a writer's SELECT to a standby.
 _TO_PRIMARY: Final = "/*NO LOAD BALANCE*/ "

@@ -13,12 +13,12 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from orchestration.engines.base.connections import ConnectedCluster
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.status import FollowerPosition, Positions, Written
 from orchestration.engines.postgres.address import host_and_port
 from orchestration.engines.postgres.syntax import STANDBY_NAMES, listed_names, literal, quorum_of
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.load.contract.postgres import FREE_CONNECTIONS, refusal
+from orchestration.load.connections.postgres import FREE_CONNECTIONS, refusal
+from orchestration.system.polling import wait_until
 
 if TYPE_CHECKING:
     import psycopg

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from orchestration.engines.base import record
-from orchestration.engines.interface.polling import holds_within
+from orchestration.engines.base.cleanup import record
 from orchestration.engines.postgres.pending import Ask
 from orchestration.engines.postgres.syntax import literal
+from orchestration.system.polling import holds_within
 
 # Any role can read it.
 READ: Final = "SELECT coalesce(obj_description(to_regnamespace('quorumeter'), 'pg_namespace'), '')"

@@ -3,8 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from orchestration.engines.base.record import Record
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.base.cleanup.record import Record
 from orchestration.engines.postgres.pending import (
     Ask,
     pending_edits,
@@ -14,6 +13,7 @@ from orchestration.engines.postgres.pending import (
 from orchestration.engines.postgres.revealed import AUTO_FILE
 from orchestration.engines.postgres.syntax import STANDBY_NAMES, listed_names, literal
 from orchestration.errors import ClusterError
+from orchestration.system.polling import wait_until
 from orchestration.text import series
 
 # No standby has this name. It marks a value as ours: ANY 1 ("db2", "db3", "quorumeter").

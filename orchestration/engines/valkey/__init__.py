@@ -26,7 +26,7 @@ from orchestration.engines.valkey.address import (
     is_tls_address,
 )
 from orchestration.errors import UsageError
-from orchestration.load.contract.valkey import TLS_PARAMETERS, parameters_of
+from orchestration.load.connections.valkey import TLS_PARAMETERS, parameters_of
 
 # Observed with strace in 9.0.3 and 9.1.0. Other versions of Valkey were not tested.
 _WITHOUT_NODELAY: Final = ("valkey 9.0.", "valkey 9.1.")

@@ -7,7 +7,7 @@ from urllib.parse import unquote, urlencode, urlsplit
 
 from orchestration.engines.interface.address import join_host, scheme_of, split_single_host
 from orchestration.errors import UsageError
-from orchestration.load.contract.valkey import TLS_SCHEMES, parameters_of, tls_context
+from orchestration.load.connections.valkey import TLS_SCHEMES, parameters_of, tls_context
 
 DEFAULT_PORT: Final = 6379
 DEFAULT_SENTINEL_PORT: Final = 26379

@@ -40,7 +40,7 @@ from orchestration.engines.valkey.revealed import CONFIG_PATTERNS, DOWN_AFTER, r
 from orchestration.engines.valkey.sentinel import ask_sentinel
 from orchestration.engines.valkey.server import server_from
 from orchestration.errors import ClusterError
-from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
+from orchestration.load.connections.valkey import WAIT_TIMEOUT_MS
 
 _OF_CLUSTER_MODE: Final = {"ASK", "CLUSTERDOWN", "MOVED"}
 # A server sends these instead of running a command. ERR can also come from a proxy that ran it.

@@ -14,14 +14,19 @@ import pymysql
 from pymysql.connections import Connection
 from pymysql.constants import COMMAND
 
-from orchestration.load.contract.mysql.connector import (
+from orchestration.load.connections.mysql.connector import (
     Connector,
     error_number,
     is_connection_lost,
     is_from_server,
 )
-from orchestration.load.contract.mysql.read_only import READ_ONLY, Guard, guard_for, is_guard_needed
-from orchestration.load.contract.mysql.url import server_of
+from orchestration.load.connections.mysql.read_only import (
+    READ_ONLY,
+    Guard,
+    guard_for,
+    is_guard_needed,
+)
+from orchestration.load.connections.mysql.url import server_of
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write

@@ -7,13 +7,13 @@ from typing import Any
 
 import pymysql
 
-from orchestration.load.contract.mysql.connector import (
+from orchestration.load.connections.mysql.connector import (
     Connector,
     error_number,
     is_connection_lost,
     is_from_server,
 )
-from orchestration.load.contract.mysql.url import database_of, server_of
+from orchestration.load.connections.mysql.url import database_of, server_of
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers import sql
 from orchestration.load.drivers.base import DriverError

@@ -16,7 +16,7 @@ import pymongo
 from pymongo.collection import Collection
 from pymongo.errors import NotPrimaryError, PyMongoError, ServerSelectionTimeoutError, WTimeoutError
 
-from orchestration.load.contract.mongodb import (
+from orchestration.load.connections.mongodb import (
     CLIENT_ADDRESS_TAG,
     CONNECT_TIMEOUT_MS,
     DATABASE,
@@ -25,7 +25,7 @@ from orchestration.load.contract.mongodb import (
     had_no_effect,
     options_of,
 )
-from orchestration.load.contract.mongodb_tls import tls_listeners
+from orchestration.load.connections.mongodb_tls import tls_listeners
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import (

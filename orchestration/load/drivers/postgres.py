@@ -18,8 +18,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.errors import Diagnostic
 from psycopg.pq.abc import PGresult
 
-from orchestration.load.contract.passwords import has_password
-from orchestration.load.contract.postgres import (
+from orchestration.load.connections.postgres import (
     CONNECT_TIMEOUT_S,
     FREE_CONNECTIONS,
     GOING_AWAY,
@@ -27,6 +26,7 @@ from orchestration.load.contract.postgres import (
     is_canceled_wait,
     refusal,
 )
+from orchestration.load.contract.passwords import has_password
 from orchestration.load.drivers.base import (
     Committed,
     Delete,

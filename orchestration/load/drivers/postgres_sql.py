@@ -10,7 +10,7 @@ import psycopg
 from gevent import get_hub
 from psycopg.pq.abc import PGresult
 
-from orchestration.load.contract.postgres import (
+from orchestration.load.connections.postgres import (
     CONNECT_TIMEOUT_S,
     FREE_CONNECTIONS,
     GOING_AWAY,

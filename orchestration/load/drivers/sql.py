@@ -7,7 +7,7 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
-from orchestration.load.contract.mysql.url import URL as MYSQL_URL
+from orchestration.load.connections.mysql.url import URL as MYSQL_URL
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.drivers.base import DriverError
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from orchestration.load.contract.valkey import (
+from orchestration.load.connections.valkey import (
     TLS_SCHEMES,
     WAIT_TIMEOUT_MS,
     parameters_of,

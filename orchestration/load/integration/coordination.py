@@ -37,7 +37,7 @@ _REFUSED_MESSAGE = "load_refused"
 _BACKGROUND_MESSAGE = "load_background"
 # From the master to its workers: end the run now, and send the result.
 _STOP_MESSAGE = "load_stop"
-# ``trials/locust.py`` kills Locust 3 s after it has asked it to stop.
+# ``workload/locust.py`` kills Locust 3 s after it has asked it to stop.
 STOP_TIMEOUT_S = 1.5
 
 logger = logging.getLogger(__name__)

@@ -1,4 +1,4 @@
-// Draws the state that `quorumeter web` writes (commands/web/page.py), and sends it the clicks.
+// Draws the state that `quorumeter web` writes (cluster/web/page.py), and sends it the clicks.
 
 const POLL_MS = 300, PENDING_POLL_MS = 100;
 // The kind of the user's locustfile; empty for the built-in writes.

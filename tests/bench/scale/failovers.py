@@ -7,13 +7,13 @@ from random import Random
 
 import msgspec
 
-from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE
-from orchestration.commands.rehearsal import records as rehearsal_records
+from orchestration.failover.chaos.results import PARTS_FILE, ROUNDS_FILE
+from orchestration.failover.rehearsal import records as rehearsal_records
 from orchestration.load.contract.request_log import Response
 from tests.bench.tree import ROOT
-from tests.orchestration.commands.advise.folders import OURS, PASSES
-from tests.orchestration.commands.drill.scripted import Incident, Simulation, ns
-from tests.orchestration.commands.rehearsal import simulated as simulated_rehearsal
+from tests.orchestration.decide.advise.folders import OURS, PASSES
+from tests.orchestration.failover.drill.scripted import Incident, Simulation, ns
+from tests.orchestration.failover.rehearsal import simulated as simulated_rehearsal
 
 EXAMPLE_CHAOS = ROOT / "reports" / "example" / "chaos"
 DRILL_RATE_PER_S = 50

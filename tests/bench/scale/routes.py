@@ -21,7 +21,7 @@ import httpx
 import msgspec
 import psutil
 
-from orchestration.engines.interface.polling import wait_until
+from orchestration.system.polling import wait_until
 from orchestration.text import fixed
 from tests.bench.part import Bench, new_table
 from tests.bench.tree import ROOT, Tree

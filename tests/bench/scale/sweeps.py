@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 
 from orchestration.analysis import stats
+from orchestration.latency.records.timeline import TIMELINE_COLUMNS
 from orchestration.load.contract.histogram import SIGNIFICANT_BITS, LatencyCounts
-from orchestration.runs.timeline import TIMELINE_COLUMNS
 from tests.orchestration.report import simulated, simulated_custom, simulated_search
 
 type Row = dict[str, Any]

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import httpx
 
-from orchestration.engines.interface.polling import holds_within
+from orchestration.system.polling import holds_within
 from tests.campaigns.campaign import Violation
 from tests.campaigns.interruptions import owner
 from tests.campaigns.interruptions.proxy import OTHER, WRITE

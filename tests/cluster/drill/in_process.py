@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from orchestration.cli.main import run
-from orchestration.commands.drill import monitor
+from orchestration.failover.drill.live import monitor
 
 PASSWORD_VARIABLES = ("QUORUMETER_PASSWORD", "PGPASSWORD", "CLUSTER_TOKEN")
 

@@ -4,7 +4,7 @@ import socket
 import threading
 from contextlib import ExitStack, contextmanager, suppress
 
-from orchestration.engines.base import faults
+from orchestration.engines.base.faults import injection
 from orchestration.engines.interface.registry import find
 from tests.cluster.drill.drills import running_drill, wait_for
 from tests.orchestration.clusters import described
@@ -122,10 +122,10 @@ class Chain(StockPostgres):
     def freeze(self, index):
         # The second time reaches the processes that were started during the first.
         for _ in range(2):
-            faults.begin("pause", self, self.nodes[index])
+            injection.begin("pause", self, self.nodes[index])
 
     def thaw(self, index):
-        faults.end("pause", self, self.nodes[index])
+        injection.end("pause", self, self.nodes[index])
 
     def promote_standby(self, index):
         """Promotes a standby, and points the address at it."""

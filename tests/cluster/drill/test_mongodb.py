@@ -15,9 +15,8 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
-from orchestration.commands.drill.command import new_table_name
 from orchestration.config.target import parse_probe_address
-from orchestration.engines.base import faults
+from orchestration.engines.base.faults import injection
 from orchestration.engines.interface.identity import Relation, identify
 from orchestration.engines.interface.probe import (
     CONNECT_TIMEOUT_S,
@@ -26,6 +25,7 @@ from orchestration.engines.interface.probe import (
     probe_class,
 )
 from orchestration.engines.interface.registry import find
+from orchestration.failover.drill.command import new_table_name
 from orchestration.system.network import HOST, free_ports
 from tests.certificates import temporary_certificates
 from tests.cluster.drill import advice
@@ -377,7 +377,7 @@ def test_election_loses_nothing_with_a_majority_and_what_was_rolled_back_with_w_
         members.set_election_timeout(1_500)
         with members.not_replicating():
             risky.wait_for_writes()
-            faults.begin("crash", members, members.nodes[index])
+            injection.begin("crash", members, members.nodes[index])
         members.promote("own")
         members.set_election_timeout(10_000)
         members._children[index].wait()

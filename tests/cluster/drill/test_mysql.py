@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
-from orchestration.commands.drill.command import new_table_name
 from orchestration.engines.base.local import LocalCluster
 from orchestration.engines.interface.probe import (
     MissingTableError,
@@ -21,6 +20,7 @@ from orchestration.engines.interface.probe import (
 from orchestration.engines.mysql.dialect import dialect_of
 from orchestration.engines.mysql.local import ACCOUNTS_FILE
 from orchestration.engines.mysql.runbook import LONGEST_TIMEOUT_MS
+from orchestration.failover.drill.command import new_table_name
 from orchestration.histories.operation import Outcome
 from orchestration.system.network import HOST, free_ports
 from tests.certificates import temporary_certificates

@@ -6,8 +6,8 @@ import sys
 import psutil
 import pytest
 
-from orchestration.commands.drill.outages import MERGE_NS
 from orchestration.engines.interface.probe import CONNECT_TIMEOUT_S
+from orchestration.failover.drill.analysis.outages import MERGE_NS
 from tests.cluster.drill.drills import wait_for
 from tests.cluster.drill.history import attempts, wait_for_writes_on
 from tests.cluster.drill.stock_postgres import running_chain

@@ -2,11 +2,11 @@
 
 import socket
 
-from orchestration.commands.drill.application import Application
+from orchestration.failover.drill.live.application import Application
 from orchestration.load.contract.request_log import Waiting, clock_ns
 from orchestration.system.network import HOST
 from tests.cluster.drill.drills import wait_for
-from tests.orchestration.commands.drill.scripted import write_run
+from tests.orchestration.failover.drill.scripted import write_run
 
 # The shutdown lasts for several ticks, as it can on a busy machine.
 LOCUSTFILE = """

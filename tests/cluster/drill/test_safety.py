@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from orchestration.engines.base import journal
+from orchestration.engines.base.cleanup import journal
 from orchestration.engines.lifecycle import open_cluster
 from tests.cluster.drill.drills import running_drill, wait_for
 from tests.cluster.drill.in_process import latest_summary, quorumeter  # noqa: F401 - a fixture

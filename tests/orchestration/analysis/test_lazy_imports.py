@@ -8,7 +8,7 @@ from unittest.mock import patch
 from orchestration.analysis.lazy_imports import defer_import
 from tests.orchestration.report.simulated import sweep, write_run
 
-UNUSED = {"httpx", "pytest", "numpy.f2py.f2py2e", "orchestration.runner.measurement"}
+UNUSED = {"httpx", "pytest", "numpy.f2py.f2py2e", "orchestration.latency.measuring.measurement"}
 
 
 def test_report_imports_neither_the_load_nor_numpys_tools(tmp_path):

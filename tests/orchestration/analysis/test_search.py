@@ -11,8 +11,8 @@ from orchestration.analysis import search as search_rules
 from orchestration.analysis.search import Answer, Attempt, Finding, Next, Search, next_step
 from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.interface.replica_check import Parity
-from orchestration.findings.slo import check_slo
-from orchestration.runs.records import OperationRow, TrialLatency, TrialRow
+from orchestration.latency.records.run import OperationRow, TrialLatency, TrialRow
+from orchestration.latency.results.slo import check_slo
 
 SEARCH = Search(
     precision=0.05,

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from orchestration.commands.calibrate import DEFAULT_RUNS
+from orchestration.decide.calibrate import DEFAULT_RUNS
 from tests.orchestration.analysis.simulated_tables import Noise, share_with_alarm
 
 pytestmark = pytest.mark.extended  # thousands of simulated experiments

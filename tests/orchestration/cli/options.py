@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest import mock
 
 from orchestration.cli.main import cli, run
-from orchestration.trials.inspection import inspect_locustfile
+from orchestration.workload.inspection import inspect_locustfile
 
 SHOP = Path(__file__).parents[3] / "docs" / "examples" / "shop" / "locustfile.py"
 SITE = ["-f", str(SHOP), "--host", "http://127.0.0.1:8123"]
@@ -113,9 +113,9 @@ def outcome(arguments):
     with (
         contextlib.redirect_stdout(out),
         contextlib.redirect_stderr(err),
-        mock.patch("orchestration.runner.custom.inspect_locustfile", _inspect_once),
+        mock.patch("orchestration.workload.preparation.inspect_locustfile", _inspect_once),
         mock.patch("orchestration.config.limits.random_seed", return_value=1),
-        mock.patch("orchestration.commands.drill.command.new_table_name", return_value="table"),
+        mock.patch("orchestration.failover.drill.command.new_table_name", return_value="table"),
     ):
         return run(arguments), out.getvalue(), err.getvalue()
 

@@ -7,7 +7,7 @@ import pytest
 
 from orchestration.cli.main import run
 from tests.cluster.drill.rehearsing import LOCUSTFILE
-from tests.orchestration.commands.advise.folders import Reports
+from tests.orchestration.decide.advise.folders import Reports
 
 HOST = "http://127.0.0.1:1"
 OPTIONS = ("--app=./other", "-f", "shop/users.py", f"--host={HOST}")

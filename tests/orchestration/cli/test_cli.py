@@ -10,7 +10,7 @@ import pytest
 
 from orchestration import __main__ as entry
 from orchestration.cli.main import cli, run
-from orchestration.commands.cluster import up as up_command
+from orchestration.cluster import up as up_command
 
 
 @pytest.fixture(autouse=True)

@@ -18,7 +18,7 @@ import pytest
 from orchestration.cli import exit_codes
 from orchestration.cli.exit_codes import run_to_exit_code
 from orchestration.cli.main import run
-from orchestration.commands.cluster import up as up_command
+from orchestration.cluster import up as up_command
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.system.interrupt import Interrupted
 from tests.orchestration.report import simulated

@@ -10,7 +10,7 @@ import click
 import httpx
 import pytest
 
-from orchestration.commands.cluster import failover as failover_command
+from orchestration.cluster import failover as failover_command
 from orchestration.engines.kv import promotion
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.promotion import WRITE_RETRY_S, WRITE_TIMEOUT_S

@@ -16,18 +16,18 @@ from orchestration.cli import cluster, drill, faults, rehearse, runs, sweep
 from orchestration.cli.cluster_options import EXISTING_CLUSTER
 from orchestration.cli.command import Command
 from orchestration.cli.main import SECTIONS, cli, run
-from orchestration.commands.advise.requirements import parse as parse_requirements
-from orchestration.commands.chaos.plan import make_plan
-from orchestration.commands.gallery import STORIES
 from orchestration.config.cluster import FIELDS
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario_file import shipped_scenarios
-from orchestration.engines.base.faults import FAULTS
-from orchestration.engines.base.node_actions import ACTIONS
+from orchestration.decide.advise.choice.requirements import parse as parse_requirements
+from orchestration.engines.base.faults.injection import FAULTS
+from orchestration.engines.base.faults.node_actions import ACTIONS
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import MEANINGS, ExitCode
-from orchestration.trials.locust import locustfile_path
+from orchestration.failover.chaos.plan import make_plan
+from orchestration.failover.reproduce import STORIES
+from orchestration.workload.locust import locustfile_path
 from tests.orchestration.requests import chaos_request, sweep_request
 
 COMMANDS = sorted(cli.commands)

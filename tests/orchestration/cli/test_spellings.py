@@ -11,11 +11,11 @@ import pytest
 
 from orchestration.cli import hints
 from orchestration.cli.main import cli, run
-from orchestration.commands.web import command as web_command
+from orchestration.cluster.web import command as web_command
 from orchestration.runs.latest import point_latest
 from tests.docs.options import options_of
 
-RECORDED_RUN = Path(__file__).parents[1] / "commands" / "recorded" / "closed-loop"
+RECORDED_RUN = Path(__file__).parents[1] / "across_tools" / "recorded" / "closed-loop"
 
 
 @pytest.fixture(autouse=True)

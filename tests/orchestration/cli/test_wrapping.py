@@ -12,7 +12,7 @@ from tests.orchestration.pseudo_terminal import left_on_screen, needs_pty, writt
 from tests.orchestration.report import simulated
 
 COLUMNS = 60
-RECORDED_RUN = Path(__file__).parents[1] / "commands" / "recorded" / "closed-loop"
+RECORDED_RUN = Path(__file__).parents[1] / "across_tools" / "recorded" / "closed-loop"
 # One word, one code span, or an indented command.
 TO_COPY = re.compile(r"(\w+: )?\S+|`[^`]*`\W?|  quorumeter .*")
 
@@ -83,7 +83,7 @@ def test_only_the_owners_of_the_rule_leave_line_breaks_to_the_terminal():
     assert files <= {
         "system/terminal.py",
         "system/messages.py",
-        "commands/web/command.py",  # a URL
+        "cluster/web/command.py",  # a URL
     }
 
 
@@ -92,7 +92,7 @@ def test_table_of_failover_fits_80_columns_with_whole_urls():
     headings = ["node", "url", "role", "epoch", "log epoch", "position", "newest", "gaps"]
     row = ["follower1", "http://127.0.0.1:8101", "unreachable", "1", "1", "12345", "12345", "0"]
     program = (
-        "from orchestration.commands.cluster.output import *; "
+        "from orchestration.cluster.output import *; "
         f"print_candidates(make_console(), NodeTable(headings={headings}, rows=[{row}]))"
     )
     lines = left_on_screen(written_by("-c", program))

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from orchestration.config import limits
 from orchestration.config.cluster import ACKS
 from orchestration.config.scenario import WORKLOADS
-from orchestration.engines.base.node_actions import ACTIONS
+from orchestration.engines.base.faults.node_actions import ACTIONS
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.errors import UsageError
 

@@ -3,8 +3,8 @@
 import pytest
 
 from orchestration.cli.drill_options import _parse_requirements as of_drill
-from orchestration.commands.advise.requirements import parse as of_advise
 from orchestration.config.thresholds import parse_thresholds
+from orchestration.decide.advise.choice.requirements import parse as of_advise
 from orchestration.errors import UsageError
 
 

@@ -9,14 +9,10 @@ from orchestration.analysis.links import same_links
 from orchestration.config.custom_workload import RESERVED_NAMES
 from orchestration.config.links import followers_of
 from orchestration.config.request import SweepRequest, to_scenario
-from orchestration.config.scenario_file import (
-    SHIPPED,
-    read_scenario,
-    shipped_scenarios,
-)
+from orchestration.config.scenario_file import SHIPPED, read_scenario, shipped_scenarios
 from orchestration.errors import UsageError
-from orchestration.findings.foreseen import foreseen
 from orchestration.input_files import SCENARIO
+from orchestration.latency.results.plan_warnings import foreseen
 from tests.orchestration.requests import sweep_request
 
 WHOLE = """\

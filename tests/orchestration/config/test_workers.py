@@ -4,11 +4,11 @@ from copy import replace
 
 import pytest
 
-from orchestration.commands.sweep.command import worker_request
 from orchestration.config.request import to_scenario
 from orchestration.config.workers import Address, WorkerOptions, is_loopback, parse_address
 from orchestration.engines.interface.spec import Attached
 from orchestration.errors import UsageError
+from orchestration.latency.sweep.command import worker_request
 from tests.orchestration.requests import sweep_request
 
 STORE = "http://10.0.0.1:8000"

@@ -19,8 +19,8 @@ import pytest
 from orchestration import shell
 from orchestration.cli.main import run
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines.base import faults
 from orchestration.engines.base.attached import AttachedCluster
+from orchestration.engines.base.faults import injection
 from orchestration.engines.base.local import LocalCluster
 from orchestration.engines.etcd.cluster import OURS, EtcdServers
 from orchestration.engines.interface import registry
@@ -35,26 +35,18 @@ from orchestration.engines.postgres.syntax import literal, quorum_of
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey.client import ask
 from orchestration.errors import ClusterError, RefusedError, UsageError
+from orchestration.latency.measuring.benchmark import resolve
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers import mariadb
 from orchestration.load.drivers.base import Delete, DriverError, Read, Write, client_of
-from orchestration.runner.benchmark import resolve
 from orchestration.runner.clusters import resolve_cluster
 from orchestration.system.network import free_ports
 from orchestration.text import plural
-from orchestration.trials.watch import compare_after
+from orchestration.workload.replicas import compare_after
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import Tool
 from tests.orchestration.clusters import cluster_of, described
-from tests.orchestration.engines.owners import (
-    GUEST,
-    RIGHTS,
-    admit,
-    dismiss,
-    move_in,
-    seen,
-    token,
-)
+from tests.orchestration.engines.owners import GUEST, RIGHTS, admit, dismiss, move_in, seen, token
 from tests.orchestration.requests import sweep_request
 
 pytestmark = pytest.mark.usefixtures("no_charts_in_commands")
@@ -311,14 +303,14 @@ def test_frozen_followers_do_not_hold_up_the_beginning_and_the_end(theirs):
     before = seen(theirs)
     try:
         for node in followers:
-            faults.begin("pause", theirs, node)
+            injection.begin("pause", theirs, node)
         cluster, began_s = attached(theirs), time.monotonic()
         cluster.start()
         cluster.stop()
         assert time.monotonic() - began_s < 20
     finally:
         for node in followers:
-            faults.end("pause", theirs, node)
+            injection.end("pause", theirs, node)
     assert seen(theirs) == before
 
 
@@ -702,7 +694,7 @@ def test_status_reports_a_fallback_to_asynchronous_replication(theirs, monkeypat
         assert run(status) == 0
         sql(f"SET GLOBAL {name} = 1")
         for replica in replicas:
-            faults.begin("pause", theirs, replica)
+            injection.begin("pause", theirs, replica)
         wait_until(
             lambda: sql("DROP DATABASE IF EXISTS none") or theirs._semi_sync()["status"] == "OFF",
             "a commit has timed out",
@@ -720,7 +712,7 @@ def test_status_reports_a_fallback_to_asynchronous_replication(theirs, monkeypat
         assert f"{evidence} Raise the timeout" in problem
     finally:
         for replica in replicas:
-            faults.end("pause", theirs, replica)
+            injection.end("pause", theirs, replica)
         sql(f"SET GLOBAL {name} = {timeout_ms}")
         theirs.set_quorum(0)
     assert run(status) == 0
@@ -1486,11 +1478,11 @@ def test_interrupted_sweep_of_a_frozen_server_ends_and_the_next_cleans_up(
     with sweeping(theirs, Tool(tmp_path), *LONG) as process:
         wait_until(lambda: has_written(theirs), "it writes", 30)
         try:
-            faults.begin("pause", theirs, leader)
+            injection.begin("pause", theirs, leader)
             os.kill(process.pid, signal.SIGINT)
             told, _ = process.communicate(timeout=60)
         finally:
-            faults.end("pause", theirs, leader)
+            injection.end("pause", theirs, leader)
     assert process.returncode == 130, told
     assert "To clean up manually, run:" in told
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))

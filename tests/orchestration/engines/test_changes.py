@@ -16,12 +16,13 @@ from xml.etree import ElementTree as ET
 import psycopg
 import pytest
 
-from orchestration.commands.drill.command import new_table_name
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines.base import faults, journal, record
+from orchestration.engines.base.cleanup import journal, record
+from orchestration.engines.base.faults import injection
 from orchestration.engines.postgres import pending
 from orchestration.engines.postgres.probe import PostgresProbe
 from orchestration.errors import CleanupError, ClusterError, InUseError, UsageError
+from orchestration.failover.drill.command import new_table_name
 from orchestration.runner.clusters import resolve_cluster
 from tests.campaigns.interruptions import owner
 from tests.campaigns.interruptions.owner import SECRET, snapshot
@@ -307,8 +308,8 @@ def test_printed_statements_work_while_commits_wait_for_frozen_standbys(theirs, 
         insert = f"INSERT INTO {probe.table} VALUES (1)".encode()  # noqa: S608 - our own name
     with ExitStack() as stack:
         for node in theirs.nodes[1:]:
-            faults.begin("pause", theirs, node)
-            stack.callback(faults.end, "pause", theirs, node)
+            injection.begin("pause", theirs, node)
+            stack.callback(injection.end, "pause", theirs, node)
         writer = stack.enter_context(closing(psycopg.connect(theirs.leader_url, password=SECRET)))
         writer.pgconn.send_query(insert)
         waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"

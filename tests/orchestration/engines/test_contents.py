@@ -9,7 +9,6 @@ import msgspec
 import pytest
 
 from orchestration.engines.interface import replica_check
-from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.replica_check import SETTLE_TIMEOUT_S, Parity, compare_contents
 from orchestration.engines.interface.status import FollowerPosition, Node, Positions
 from orchestration.engines.nats import NATS
@@ -18,6 +17,7 @@ from orchestration.engines.nats.cluster import NatsCluster
 from orchestration.errors import ClusterError
 from orchestration.load.drivers.nats import subject_of
 from orchestration.system import processes
+from orchestration.system.polling import POLL_S
 from tests.orchestration.clusters import described
 
 FULL = {"a": "1", "b": "2"}

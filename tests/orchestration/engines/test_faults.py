@@ -9,9 +9,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from orchestration.engines.base import faults, node_actions
+from orchestration.engines.base.faults import injection, node_actions
 from orchestration.engines.base.local import NOWHERE, TooFewError
-from orchestration.engines.interface.polling import wait_until, with_retries
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import Node
 from orchestration.engines.kv import KV
@@ -22,6 +21,7 @@ from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey.cluster import ValkeyCluster
 from orchestration.errors import ClusterError, UsageError
+from orchestration.system.polling import wait_until, with_retries
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.server_clients import SECRET, client_of
 
@@ -80,7 +80,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
     try:
         cluster.start()
         cluster.set_quorum(1)
-        fault_names = FEW.get(engine.name) or faults.injectable(
+        fault_names = FEW.get(engine.name) or injection.injectable(
             engine, options["ack"], has_relays=True
         )
         fault_names = [
@@ -91,12 +91,12 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
                 assert "committed" in client.ask("write", f"key {number}", fault)
             old = next(node for node in cluster.nodes if node.url == cluster.leader_url)
             shared += shared_memory_of(old)
-            faults.begin(fault, cluster, old)
+            injection.begin(fault, cluster, old)
             promotion = cluster.promote(engine.promotes[0])
             assert promotion.leader_url == cluster.leader_url
             assert engine.promotes[0] == "own" or not promotion.is_forced
             assert cluster.leader_url != old.url or fault == "crash-server"  # it may win again
-            faults.end(fault, cluster, old)
+            injection.end(fault, cluster, old)
             cluster.restart(old.node_id)
             wait_whole(cluster)
             assert cluster.contents(cluster.leader_url)[f"key {number}"] == fault
@@ -105,7 +105,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
             assert_no_follower_bypasses_its_link(engine, cluster)
         assert cluster.compare().status == "match"
         shared += shared_memory_of(cluster.nodes[0])
-        faults.begin("crash", cluster, cluster.nodes[0])
+        injection.begin("crash", cluster, cluster.nodes[0])
     finally:
         cluster.stop()
     assert not [path for path in shared if path.exists()]
@@ -246,7 +246,7 @@ def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(
         with client_of(MARIADB, cluster.leader_url) as client:
             assert "committed" in client.ask("write", "key", "value")
         old, copied, behind = cluster.nodes
-        faults.begin("crash", cluster, old)
+        injection.begin("crash", cluster, old)
         assert cluster.promote("quorum").leader_url == copied.url
         wait_until(lambda: "key" in cluster.contents(behind.url), "follower2 does not follow")
     finally:

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestration.engines.interface.polling import POLL_S
 from orchestration.engines.interface.replica_check import (
     MAX_NAMED_KEYS,
     SETTLE_TIMEOUT_S,
@@ -17,6 +16,7 @@ from orchestration.engines.interface.replica_check import (
 )
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.digests import check_parity
+from orchestration.system.polling import POLL_S
 
 CONTENTS = st.dictionaries(st.text(max_size=3), st.text(max_size=2), max_size=8)
 LEADER, KNOWN, REACHED = "http://leader", "http://inside", "http://outside"

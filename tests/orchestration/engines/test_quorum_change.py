@@ -2,9 +2,9 @@
 
 import pytest
 
-from orchestration.engines.base import faults
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.base.faults import injection
 from orchestration.engines.interface.registry import ENGINES
+from orchestration.system.polling import wait_until
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.server_clients import SECRET, client_of, unconfirmed_writes
 
@@ -42,14 +42,14 @@ def assert_quorum_can_be_lowered(cluster):
 
 def test_k_changes_while_followers_are_frozen_partitioned_or_killed(cluster):
     first, second = (node for node in cluster.nodes if node.url != cluster.leader_url)
-    faults.begin("pause", cluster, second)
+    injection.begin("pause", cluster, second)
     assert_quorum_can_be_lowered(cluster)
     cluster.isolate(second.node_id, is_on=True)
-    faults.end("pause", cluster, second)
+    injection.end("pause", cluster, second)
     assert_quorum_can_be_lowered(cluster)
-    faults.begin("crash", cluster, second)
+    injection.begin("crash", cluster, second)
     assert_quorum_can_be_lowered(cluster)
-    faults.begin("crash", cluster, first)
+    injection.begin("crash", cluster, first)
     for k in (0, 1):
         cluster.set_quorum(k)
         assert cluster.quorum().k == k

@@ -15,9 +15,9 @@ from urllib.parse import urlencode, urlsplit
 import httpx
 import pytest
 
-from orchestration.engines.base import faults, local
+from orchestration.engines.base import local
+from orchestration.engines.base.faults import injection
 from orchestration.engines.interface.engine import Engine
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.engines.interface.registry import ENGINES
 from orchestration.engines.interface.status import NodeState
@@ -27,6 +27,7 @@ from orchestration.errors import ClusterError, PortTakenError
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
+from orchestration.system.polling import wait_until
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.server_clients import (
     ANSWER_TIMEOUT_S,
@@ -106,12 +107,12 @@ def written_since(cluster, before, least):
 @pytest.mark.parametrize(("wanted", "relied_on"), [(2, 1), (0, 0)])
 def test_failed_change_of_k_leaves_the_smaller_one_to_rely_on(cluster, wanted, relied_on):
     leader = cluster.nodes[0]
-    faults.begin("pause", cluster, leader)
+    injection.begin("pause", cluster, leader)
     try:
         with pytest.raises(ClusterError):
             cluster.set_quorum(wanted)
     finally:
-        faults.end("pause", cluster, leader)
+        injection.end("pause", cluster, leader)
     assert cluster.quorum().k == relied_on
 
 
@@ -232,11 +233,11 @@ def frozen(cluster, count):
     followers = [node for node in cluster.nodes if node.url != cluster.leader_url][:count]
     try:
         for node in followers:
-            faults.begin("pause", cluster, node)
+            injection.begin("pause", cluster, node)
         yield
     finally:
         for node in followers:
-            faults.end("pause", cluster, node)
+            injection.end("pause", cluster, node)
 
 
 def test_status_shows_each_node_while_one_is_frozen(engine, cluster):

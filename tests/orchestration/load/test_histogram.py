@@ -12,10 +12,10 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from orchestration.analysis import stats
+from orchestration.latency.results.hgrm import to_hgrm
 from orchestration.load.contract.histogram import END_NS, LatencyCounts, decode_histogram
-from orchestration.report.hgrm import to_hgrm
 
-RECORDED = Path(__file__).parents[1] / "commands" / "recorded"
+RECORDED = Path(__file__).parents[1] / "across_tools" / "recorded"
 near_powers_of_two = st.builds(
     lambda bits, offset: 2**bits + offset, st.integers(1, 41), st.integers(-2, 2)
 )

@@ -14,15 +14,15 @@ import pytest
 
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.scenario import Scenario
-from orchestration.engines.interface.polling import wait_until
 from orchestration.errors import UsageError
-from orchestration.load.contract.mysql.url import database_of, with_database
+from orchestration.load.connections.mysql.url import database_of, with_database
 from orchestration.load.contract.results import read_trial
 from orchestration.load.drivers.base import client_of
 from orchestration.load.drivers.postgres_sql import number_placeholders
 from orchestration.load.drivers.sql import session_opener
 from orchestration.system.network import free_ports
-from orchestration.trials.sql import rehearse
+from orchestration.system.polling import wait_until
+from orchestration.workload.sql import rehearse
 from tests.orchestration.clusters import cluster_of
 
 SECRET = "not-to-be-seen"

@@ -14,8 +14,8 @@ import pytest
 
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import TimelineRow, read_trial
-from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
-from orchestration.trials.locust_process import locust_spawner
+from orchestration.workload.locust import LoadgenError, LocustRun, run_locust
+from orchestration.workload.locust_process import locust_spawner
 
 FORKS = pytest.mark.skipif(os.name == "nt", reason="Locust cannot fork on Windows")
 SHORT = LoadPlan(rate_per_s=300, warmup_s=0.2, duration_s=1, record_count=50, seed=5)

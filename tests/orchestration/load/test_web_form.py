@@ -12,7 +12,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from orchestration.trials.locust import locustfile_path
+from orchestration.workload.locust import locustfile_path
 from tests import chromium
 from tests.orchestration.load.web_form import FORM, TOKEN, wait_for, web_ui
 

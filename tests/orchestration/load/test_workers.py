@@ -12,14 +12,14 @@ from copy import replace
 import psutil
 import pytest
 
-from orchestration.commands import worker
 from orchestration.config.workers import Address, WorkerOptions
 from orchestration.errors import UsageError
+from orchestration.latency import worker
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import read_process
 from orchestration.system.network import HOST, free_ports
-from orchestration.trials.locust import LocustRun, LostWorkerError, UnfitWorkerError, run_locust
-from orchestration.trials.workers import Workers
+from orchestration.workload.locust import LocustRun, LostWorkerError, UnfitWorkerError, run_locust
+from orchestration.workload.workers import Workers
 
 pytestmark = pytest.mark.extended  # each test starts Locust
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import httpx
 
-from orchestration.trials.locust import locustfile_path
+from orchestration.workload.locust import locustfile_path
 
 TOKEN = "the-clusters-token"
 LIMIT_S = 60.0

@@ -19,20 +19,20 @@ from unittest.mock import patch
 import pytest
 from rich.console import Console
 
-from orchestration.commands.advise.report import document as document_of_advice
-from orchestration.commands.advise.report import memo_text
-from orchestration.commands.compare.command import comparison_json, write_comparison
-from orchestration.commands.compare.metrics import FIGURES
-from orchestration.commands.compare.noise import NoiseFloor
-from orchestration.commands.compare.report import document as document_of_comparison
-from orchestration.commands.compare.results import compare
+from orchestration.decide.advise.wording.report import document as document_of_advice
+from orchestration.decide.advise.wording.report import memo_text
+from orchestration.decide.compare.command import comparison_json, write_comparison
+from orchestration.decide.compare.metrics import FIGURES
+from orchestration.decide.compare.noise import NoiseFloor
+from orchestration.decide.compare.report import document as document_of_comparison
+from orchestration.decide.compare.results import compare
+from orchestration.latency.records.run import read_run
 from orchestration.report import charts
 from orchestration.report.document import Document
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.records import read_run
-from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
 from tests.orchestration.engines.runbooks.memos import advice_for
+from tests.orchestration.failover.drill.scripted import Incident, Simulation, add_application
 from tests.orchestration.report import simulated, simulated_custom, simulated_search
 
 FOLDER = Path(__file__).parent / "approved"

@@ -8,14 +8,14 @@ from typing import Any
 
 import msgspec
 
-from orchestration.commands.saturate.command import search
-from orchestration.commands.saturate.results import SaturationSummary, SearchRun, summarise
 from orchestration.config.goal import Goal, make_goal
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario import PlannedTrial
-from orchestration.runner.forecast import Forecast
-from orchestration.runner.trial_progress import TrialProgress
-from orchestration.runs.records import TrialRow, read_run
+from orchestration.latency.measuring.duration import Forecast
+from orchestration.latency.measuring.progress import TrialProgress
+from orchestration.latency.records.run import TrialRow, read_run
+from orchestration.latency.saturate.command import search
+from orchestration.latency.saturate.results import SaturationSummary, SearchRun, summarise
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
 

@@ -9,11 +9,11 @@ from orchestration.cli.main import run as run_command
 from orchestration.report import chart_frame, charts, media
 from tests.docs.example import EXAMPLE, document_of
 from tests.docs.pages import ROOT
-from tests.orchestration.commands.rehearsal.simulated import save, storing
+from tests.orchestration.failover.rehearsal.simulated import save, storing
 from tests.orchestration.report import approval, simulated_search
 from tests.orchestration.report.chart_rules import faults_of, text_named
 
-RECORDED = ROOT / "tests" / "orchestration" / "commands" / "recorded"
+RECORDED = ROOT / "tests" / "orchestration" / "across_tools" / "recorded"
 ANSWERS = RECORDED / "answers"
 IN_DEFAULT_SUITE = {EXAMPLE / "default", ANSWERS / "store-busy"}
 

@@ -6,8 +6,8 @@ from collections import Counter
 import pytest
 from rich.console import Console
 
-from orchestration.commands.sweep.report import document
-from orchestration.commands.sweep.results import summarise
+from orchestration.latency.sweep.report import document
+from orchestration.latency.sweep.results import summarise
 from orchestration.report.media import drawn, fitting_columns
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import printed

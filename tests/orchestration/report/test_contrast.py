@@ -7,15 +7,15 @@ import numpy as np
 import pytest
 from matplotlib.colors import to_rgb
 
-from orchestration.commands.advise.report import document as advice_page
-from orchestration.commands.chaos.report import document as chaos_page
-from orchestration.commands.chaos.results import summarise as summarise_chaos
-from orchestration.commands.engines import compare_engines
-from orchestration.commands.engines import document as engines_page
+from orchestration.decide.advise.wording.report import document as advice_page
+from orchestration.decide.compare_engines import compare_engines
+from orchestration.decide.compare_engines import document as engines_page
+from orchestration.failover.chaos.report import document as chaos_page
+from orchestration.failover.chaos.results import summarise as summarise_chaos
 from orchestration.report.charts import to_svg
-from tests.orchestration.commands.advise.local_runs import advice, measured, run_with_losses
-from tests.orchestration.commands.chaos.contradicting import contradiction
-from tests.orchestration.commands.chaos.simulated import MS, cluster, lost_leader
+from tests.orchestration.decide.advise.local_runs import advice, measured, run_with_losses
+from tests.orchestration.failover.chaos.contradicting import contradiction
+from tests.orchestration.failover.chaos.simulated import MS, cluster, lost_leader
 from tests.orchestration.report.approval import FOLDER
 
 # WCAG 2.2, for text of usual size.

@@ -8,20 +8,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import Link, same_links
-from orchestration.commands.chaos import report as chaos_report
-from orchestration.commands.chaos.plan import make_plan
-from orchestration.commands.chaos.results import summarise as summarise_chaos
-from orchestration.commands.sweep.files import suite as suite_of
-from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import to_scenario, with_environment
+from orchestration.failover.chaos import report as chaos_report
+from orchestration.failover.chaos.plan import make_plan
+from orchestration.failover.chaos.results import summarise as summarise_chaos
+from orchestration.latency.records.run import Run
+from orchestration.latency.sweep.files import suite as suite_of
+from orchestration.latency.sweep.results import summarise
 from orchestration.report import junit
-from orchestration.runs.records import Run
 from tests.orchestration.clusters import manifest_of
-from tests.orchestration.commands.advise.local_runs import run_with_losses
+from tests.orchestration.decide.advise.local_runs import run_with_losses
 from tests.orchestration.report import approval, simulated
-from tests.orchestration.report.junit_files import (
-    parse,
-)
+from tests.orchestration.report.junit_files import parse
 from tests.orchestration.requests import chaos_request, sweep_request
 
 Rows = list[dict[str, Any]]

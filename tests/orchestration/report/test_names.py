@@ -4,13 +4,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from orchestration.commands.advise import report as advise_report
-from orchestration.commands.advise.summary import Conditions
-from orchestration.commands.compare import report as compare_report
-from orchestration.commands.compare.results import compare
+from orchestration.decide.advise.summary import Conditions
+from orchestration.decide.advise.wording import report as advise_report
+from orchestration.decide.compare import report as compare_report
+from orchestration.decide.compare.results import compare
 from orchestration.report.names import short_names
-from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.sweep.custom_reports import reported
+from tests.orchestration.decide.advise.joined import advise
+from tests.orchestration.latency.sweep.custom_reports import reported
 from tests.orchestration.report.chart_rules import faults_of
 from tests.orchestration.report.simulated_custom import Request, sweep
 

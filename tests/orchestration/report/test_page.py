@@ -4,12 +4,13 @@ import re
 
 import pytest
 
-from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
-from orchestration.report import charts, media, sections
+from orchestration.latency.records.run import read_run
+from orchestration.latency.results.blocks import over_time, settings
+from orchestration.latency.sweep.report import RUN_TYPE as SWEEP
+from orchestration.report import charts, media
 from orchestration.report.chart_frame import frame
 from orchestration.report.document import Chart, Document
 from orchestration.runner.index import write_index
-from orchestration.runs.records import read_run
 from tests.orchestration.report import simulated
 from tests.orchestration.report.timelines import write_timeline
 
@@ -40,7 +41,7 @@ def test_page_shows_chart_texts_as_html_and_each_only_once():
 
 def test_k_has_the_same_color_over_time_as_in_the_drawings(tmp_path):
     write_timeline(simulated.write_run(tmp_path, simulated.sweep([0, 3])))
-    colours = sections.over_time(read_run(tmp_path)).colours
+    colours = over_time(read_run(tmp_path)).colours
     assert colours == {f"k={k}": charts.quorum_colour(k, 5) for k in (0, 3)}
 
 
@@ -57,7 +58,7 @@ def test_settings_have_names_and_units_and_omit_what_is_unused(make_run):
             {"delay_ms": [[0.0, 2.0], [0.5, 3.0], [1.0, 9.0]]},
         ],
     }
-    facts = dict(sections.settings(make_run(simulated.sweep([0]), scenario=scenario)).facts)
+    facts = dict(settings(make_run(simulated.sweep([0]), scenario=scenario)).facts)
     assert facts["Link delays"] == "0.5 to 1 ms to zone eu-central-1a; 2 to 9 ms (median 3.0 ms)"
     assert (facts["Warm-up"], facts["Write quorums"]) == ("0.5 s", "0, 1")
     assert facts["Engine"] == "the built-in store"

@@ -2,7 +2,7 @@
 
 import json
 
-from orchestration.runs.timeline import gather_timelines
+from orchestration.latency.records.timeline import gather_timelines
 from orchestration.runs.truncation import LENGTHS_FIELD, record_lengths
 
 

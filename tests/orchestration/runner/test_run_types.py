@@ -10,10 +10,10 @@ import pytest
 from matplotlib.figure import Figure
 
 from orchestration.cli.main import run
-from orchestration.commands.compare import command as comparing
-from orchestration.commands.sweep import report as sweep_report
-from orchestration.commands.sweep.command import open_run
+from orchestration.decide.compare import command as comparing
 from orchestration.errors import ExitCode, UsageError
+from orchestration.latency.sweep import report as sweep_report
+from orchestration.latency.sweep.command import open_run
 from orchestration.report.document import Chart, Column, Document, Table
 from orchestration.runner import run_types
 from orchestration.runner.run_types import RunType, run_type_of
@@ -69,9 +69,9 @@ TOY = RunType(
 @pytest.fixture
 def known(monkeypatch):
     """That kind, in a folder of its own."""
-    monkeypatch.setattr(run_types, "RUN_TYPES", [*run_types.RUN_TYPES, "toy"])
+    monkeypatch.setattr(run_types, "RUN_TYPES", run_types.RUN_TYPES | {"toy": "toy_report"})
     report = SimpleNamespace(RUN_TYPE=TOY)
-    monkeypatch.setitem(sys.modules, "orchestration.commands.toy.report", report)
+    monkeypatch.setitem(sys.modules, "toy_report", report)
 
 
 @pytest.fixture

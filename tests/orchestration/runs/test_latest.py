@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
+from orchestration.latency.sweep.report import RUN_TYPE as SWEEP
 from orchestration.runs.lab_files import COPIED, copy_to_root
 from orchestration.runs.latest import point_latest
 from tests.features import make_link, refuse_links

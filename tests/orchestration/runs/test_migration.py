@@ -9,11 +9,12 @@ import msgspec
 import pytest
 
 from orchestration.cli.main import cli
-from orchestration.commands.chaos.plan import make_plan
 from orchestration.config.links import parse_links
+from orchestration.failover.chaos.plan import make_plan
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import read_stored_manifest, trials_path
+from orchestration.runs.manifest import read_manifest
 from orchestration.runs.migration import FORMAT
 from orchestration.runs.migration.manifests import migrate_manifest, migrate_scenario
 from orchestration.runs.migration.records import migrate_fault, migrate_round, migrate_trial
@@ -22,7 +23,6 @@ from orchestration.runs.migration.results import (
     migrate_perf_summary,
     migrate_summary,
 )
-from orchestration.runs.records import read_manifest
 from tests.orchestration.requests import chaos_request
 
 COMPAT = Path(__file__).parents[2] / "compat"

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.cli.main import run as run_command
-from orchestration.commands.sweep.command import open_run
 from orchestration.errors import ExitCode
+from orchestration.latency.sweep.command import open_run
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.truncation import LENGTHS_FIELD, find_truncated, record_lengths
@@ -27,7 +27,7 @@ EXAMPLES = PROJECT / "reports" / "example"
 RUNS = {
     "sweep": EXAMPLES / "shop",
     "saturate": EXAMPLES / "shop-saturate",
-    "chaos": PROJECT / "tests" / "orchestration" / "commands" / "recorded" / "chaos-50",
+    "chaos": PROJECT / "tests" / "orchestration" / "across_tools" / "recorded" / "chaos-50",
     "drill": EXAMPLES / "drill",
     "rehearsal": COMPAT / "f160bd3e" / "rehearsal.zip",
 }

@@ -6,8 +6,8 @@ import threading
 import psutil
 import pytest
 
-from orchestration.engines.interface.polling import holds_within
 from orchestration.system.interrupt import Interrupted, SignalGuard
+from orchestration.system.polling import holds_within
 
 
 def test_a_stop_signal_raises_once_and_decides_the_exit_code():

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.runner.application import check_host_is_free
 from orchestration.system import network
+from orchestration.workload.application import check_host_is_free
 
 OUTGOING = Path("/proc/sys/net/ipv4/ip_local_port_range")
 

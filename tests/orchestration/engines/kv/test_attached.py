@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.base.record import repeating
+from orchestration.engines.base.cleanup.record import repeating
 from orchestration.engines.interface.replica_check import Parity, ReplicaParity
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
@@ -32,7 +32,7 @@ def _renewals_end_with_the_test(monkeypatch):
             renewal.enter_context(repeating(call, at_end))
             return renewal
 
-        monkeypatch.setattr("orchestration.engines.base.changes.repeating", start_renewal)
+        monkeypatch.setattr("orchestration.engines.base.cleanup.changes.repeating", start_renewal)
         yield
 
 

@@ -6,8 +6,8 @@ import json
 import httpx
 import pytest
 
-from orchestration.commands.cluster import failover as failover_command
-from orchestration.commands.cluster import status as status_command
+from orchestration.cluster import failover as failover_command
+from orchestration.cluster import status as status_command
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.inspection import Member, inspect, name_of, named

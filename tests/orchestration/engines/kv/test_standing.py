@@ -9,7 +9,7 @@ import httpx
 import psutil
 import pytest
 
-from orchestration.commands.cluster import status as status_command
+from orchestration.cluster import status as status_command
 from orchestration.engines.kv import background, description
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord

@@ -8,7 +8,7 @@ import pytest
 from orchestration.config.target import engines_of, parse_target
 from orchestration.engines.mysql.address import resolve
 from orchestration.errors import UsageError
-from orchestration.load.contract.mysql.url import Server, TlsMode, server_of
+from orchestration.load.connections.mysql.url import Server, TlsMode, server_of
 from orchestration.load.drivers.base import client_of
 from orchestration.runner.clusters import password_of
 from tests.orchestration.clusters import cluster_of, described

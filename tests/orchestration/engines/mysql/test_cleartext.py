@@ -10,8 +10,8 @@ import pymysql
 import pytest
 from pymysql.constants import CLIENT
 
-from orchestration.load.contract.mysql.connector import CLEARTEXT_VARIABLE, Connector
-from orchestration.load.contract.mysql.url import server_of
+from orchestration.load.connections.mysql.connector import CLEARTEXT_VARIABLE, Connector
+from orchestration.load.connections.mysql.url import server_of
 from orchestration.system.network import HOST
 from tests.certificates import temporary_certificates
 

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from orchestration.config.target import parse_target
-from orchestration.engines.base import journal
+from orchestration.engines.base.cleanup import journal
 from orchestration.engines.base.ownership import give
 from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.errors import ClusterError

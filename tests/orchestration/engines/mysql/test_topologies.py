@@ -6,12 +6,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.server import Server
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.mysql import FILE_BYTES
 from orchestration.engines.mysql.probe import MysqlProbe
 from orchestration.system.network import free_ports
+from orchestration.system.polling import wait_until
 from tests.docs.pages import ROOT
 from tests.orchestration.clusters import cluster_of, described
 

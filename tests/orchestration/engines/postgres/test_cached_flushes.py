@@ -6,12 +6,12 @@ import shutil
 import pytest
 
 from orchestration.cli.main import run
-from orchestration.commands import engines
+from orchestration.decide import compare_engines
 from orchestration.engines.postgres import queries
-from orchestration.runs.records import read_run
+from orchestration.latency.records.run import read_run
 from tests.orchestration.clusters import cluster_of
-from tests.orchestration.commands.saturate.documents import EXAMPLE, document_of
-from tests.orchestration.commands.sweep.external_engines import swept
+from tests.orchestration.latency.saturate.documents import EXAMPLE, document_of
+from tests.orchestration.latency.sweep.external_engines import swept
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 SETTING = "wal_sync_method = open_datasync"
@@ -63,5 +63,7 @@ def test_a_search_warns(tmp_path):
 
 
 def test_a_comparison_of_engines_warns(tmp_path):
-    comparison = engines.compare_engines([read_run(with_cached_flushes("default", tmp_path))])
-    assert SETTING in str(engines.document(comparison).warnings)
+    comparison = compare_engines.compare_engines(
+        [read_run(with_cached_flushes("default", tmp_path))]
+    )
+    assert SETTING in str(compare_engines.document(comparison).warnings)

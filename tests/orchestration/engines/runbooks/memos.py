@@ -9,13 +9,13 @@ from typing import NamedTuple
 import msgspec
 
 from orchestration.analysis.links import Link
-from orchestration.commands.advise.report import document, memo_text
-from orchestration.commands.advise.requirements import parse
-from orchestration.commands.advise.summary import Conditions
-from orchestration.commands.chaos.results import summarise
-from orchestration.runs.records import read_run
-from tests.orchestration.commands.advise.joined import advise
-from tests.orchestration.commands.chaos.simulated import changed_plan, cluster, lost_leader, run_of
+from orchestration.decide.advise.choice.requirements import parse
+from orchestration.decide.advise.summary import Conditions
+from orchestration.decide.advise.wording.report import document, memo_text
+from orchestration.failover.chaos.results import summarise
+from orchestration.latency.records.run import read_run
+from tests.orchestration.decide.advise.joined import advise
+from tests.orchestration.failover.chaos.simulated import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 
 _BLOCK = re.compile(r"([^\n]+)\n\n( *```\w*\n.*?\n *```)", re.DOTALL)

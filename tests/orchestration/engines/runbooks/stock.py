@@ -8,8 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from orchestration.engines.base import faults
-from orchestration.engines.interface.polling import wait_until
+from orchestration.engines.base.faults import injection
 from orchestration.engines.interface.registry import find
 from orchestration.engines.mongodb.cluster import MongoCluster
 from orchestration.engines.mysql.local import ACCOUNTS_FILE
@@ -17,6 +16,7 @@ from orchestration.engines.mysql.mariadb import MariadbCluster
 from orchestration.engines.mysql.mysql import MysqlCluster
 from orchestration.engines.postgres.local import PostgresCluster
 from orchestration.engines.valkey.cluster import ValkeyCluster
+from orchestration.system.polling import wait_until
 from tests.orchestration.clusters import described
 
 SECRET = "stock-secret"
@@ -39,7 +39,7 @@ class Stock:
         return urlsplit(self.url(index)).port
 
     def crash(self, index):
-        faults.begin("crash", self, self.nodes[index])
+        injection.begin("crash", self, self.nodes[index])
         self._children[index].wait()
 
     def shut_down(self, index):
@@ -217,8 +217,8 @@ def blocked(write, *arguments):
 def frozen(servers, *indexes):
     try:
         for index in indexes:
-            faults.begin("pause", servers, servers.nodes[index])
+            injection.begin("pause", servers, servers.nodes[index])
         yield
     finally:
         for index in indexes:
-            faults.end("pause", servers, servers.nodes[index])
+            injection.end("pause", servers, servers.nodes[index])

@@ -16,12 +16,12 @@ from pymongo.errors import (
     WTimeoutError,
 )
 
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.runbook import Policy, decisive_settings, runbook_of
 from orchestration.engines.mongodb import MONGODB
 from orchestration.engines.mongodb.probe import MongoProbe
 from orchestration.engines.mongodb.revealed import DATA_VOTERS, OPTIONS, VOTERS, W
+from orchestration.system.polling import wait_until
 from tests.cluster.drill.stock_mongodb import Members
 from tests.orchestration.engines.runbooks.clients import mongosh, verify_mongodb
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of

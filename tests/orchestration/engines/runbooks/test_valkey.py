@@ -8,11 +8,11 @@ from functools import partial
 import pytest
 import redis
 
-from orchestration.engines.interface.polling import wait_until
 from orchestration.engines.interface.revealed import Revealed
 from orchestration.engines.interface.runbook import Policy, decisive_settings, runbook_of
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey import client as valkey
+from orchestration.system.polling import wait_until
 from tests.cluster.drill.stock_valkey import Servers
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.runbooks.clients import (

@@ -2,13 +2,13 @@
 
 import pytest
 
-from orchestration.commands.advise.policy import recommended_ack
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.target import engine_of, parse_target
+from orchestration.decide.advise.observations.policy import recommended_ack
 from orchestration.engines.valkey import REDIS
 from orchestration.engines.valkey.address import SentinelAddress
 from orchestration.errors import UsageError
-from orchestration.findings.wording import ack_meaning
+from orchestration.report.settings import ack_meaning
 from tests.orchestration.clusters import cluster_of
 
 

@@ -1,0 +1,1 @@
+"""The tool that helps to choose k: it predicts, estimates, compares runs, and advises."""

@@ -1,0 +1,1 @@
+"""Stage 2: turns the chosen runs into observations with intervals, and into facts."""

@@ -1,0 +1,1 @@
+"""Stage 4: the memo's headline, sentences, tables and chart."""

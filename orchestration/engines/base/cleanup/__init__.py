@@ -1,0 +1,1 @@
+"""Changes to a user's cluster, and how each is recorded and undone, even after a kill."""

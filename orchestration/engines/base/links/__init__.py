@@ -1,0 +1,1 @@
+"""Delays and cuts the links of a local cluster whose servers cannot do that themselves."""

@@ -1,0 +1,1 @@
+"""The tool that measures what a failover costs: `chaos`, `drill`, `rehearse` and their checks."""

@@ -1,0 +1,1 @@
+"""The tool that measures what a write quorum costs: `sweep`, `saturate` and `worker`."""

@@ -1,0 +1,1 @@
+"""Computes each k's results from stored trials, decides which are valid, and words them."""

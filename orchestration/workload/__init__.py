@@ -1,0 +1,1 @@
+"""Checks, prepares and starts what sends the load: Locust, pgbench and the user's application."""
