@@ -23,8 +23,7 @@ import psutil
 import pytest
 from xprocess import ProcessStarter
 
-from orchestration.engines.kv.forking import CAN_FORK, PRELOAD
-from orchestration.engines.kv.local import NODE_VARIABLES
+from orchestration.engines.kv.local import CAN_FORK, NODE_VARIABLES, PRELOAD
 from orchestration.system.forking import ForkServer
 from orchestration.system.network import free_ports
 from orchestration.system.processes import _bypass_venv_launcher

@@ -14,7 +14,6 @@ from pathlib import Path
 import httpx
 
 from orchestration.cluster.web.coordinator import OPENED, PageCoordinator
-from orchestration.cluster.web.ending import document
 from orchestration.cluster.web.page import PageModel
 from orchestration.cluster.web.suggestion import Sweep, as_typed, custom_options, sweep_options
 from orchestration.cluster.web.target import Target, open_target
@@ -37,7 +36,8 @@ from orchestration.installation import why_locust_is_unsupported
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
 from orchestration.load.contract.live import Click
-from orchestration.report.document import Judgement
+from orchestration.report.document import Caution, Column, Document, Judgement, Table, words
+from orchestration.report.markup import literal
 from orchestration.report.media import print_document
 from orchestration.runner.clusters import for_workload
 from orchestration.system import processes
@@ -45,6 +45,7 @@ from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.network import HOST
 from orchestration.system.polling import wait_until
 from orchestration.system.terminal import make_console, print_note
+from orchestration.text import ABSENT
 from orchestration.workload.locust import locust_environment
 from orchestration.workload.replicas import compare_after
 
@@ -184,7 +185,7 @@ def _print_results(
 ) -> None:
     if ending is Interrupted:
         with guard.held_once():
-            print_document(make_console(), document(model, compare()))
+            print_document(make_console(), closing_document(model, compare()))
 
 
 def _check_quorum(k: int | None, view: View) -> None:
@@ -249,3 +250,48 @@ def _announce(
 def _stop_process(mark: processes.ProcessMark, guard: SignalGuard) -> None:
     with guard.held():
         processes.stop([mark])
+
+
+def closing_document(model: PageModel, parity: Judgement) -> Document:
+    """What the command prints when it ends: the table, risky failovers and parity."""
+    results, parity = model.results(), model.with_earlier_mismatch(parity)
+    # A terminal is read from the top, so the newest row is last.
+    rows = [part for row in reversed(results["rows"]) for part in (row, *row["requests"])]
+    warnings = [
+        Caution(literal(failover["text"]))
+        for failover in reversed(model.failovers())
+        if failover["tone"] in {"lost", "at-risk"}
+    ]
+    if not rows:
+        return Document(
+            name="web", sentence="No load was measured.", check=parity, warnings=warnings
+        )
+
+    def column(heading: str, name: str) -> Column:
+        return Column(heading, [row[name] for row in rows])
+
+    names = [literal(row["name"] if "requests" in row else f"  {row['name']}") for row in rows]
+    columns = [
+        words("configuration", names, is_key=True),
+        column("p50\n(ms)", "p50"),
+        column("p99\n(ms)", "p99"),
+        column("max\n(ms)", "max"),
+    ]
+    if model.kind:
+        columns += [column("succeeded", "acknowledged"), column("failed", "failed")]
+    else:
+        columns += [
+            column("acknowledged", "acknowledged"),
+            column("unknown", "unknown"),
+            column("refused", "refused"),
+        ]
+    if any(row["lost"] != ABSENT for row in rows):
+        columns.append(column("lost", "lost"))
+    shared = f" ({literal(results['shared'])})" if results["shared"] else ""
+    return Document(
+        name="web",
+        sentence=f"Results by configuration{shared}, without the seconds around each change:",
+        table=Table(columns=columns),
+        check=parity,
+        warnings=warnings,
+    )

@@ -5,6 +5,7 @@ import os
 import secrets
 import signal
 import sys
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,11 +19,10 @@ from orchestration.engines.interface.status import (
 )
 from orchestration.engines.kv.client import NodeClient, by_url
 from orchestration.engines.kv.cluster import KvCluster
-from orchestration.engines.kv.forking import CAN_FORK, fork_server_for
 from orchestration.engines.kv.runbook import quorum_variables
 from orchestration.errors import PortTakenError
 from orchestration.system import processes
-from orchestration.system.forking import Process
+from orchestration.system.forking import ForkServer, Process
 from orchestration.system.network import HOST
 from orchestration.system.servers import Server
 
@@ -40,6 +40,9 @@ NODE_VARIABLES = frozenset({
     "LINK_DELAYS", "MAX_VALUE_BYTES", "MIN_DELAY_MS", "NODE_ID", "PORT", "RECONNECT_MAX_S",
     "REQUEST_READ_TIMEOUT_S", "REQUEST_TIMEOUT", "ROLE", "START_ID", "WRITE_QUORUM",
 })  # fmt: skip
+CAN_FORK = sys.platform == "linux"  # only Linux terminates the nodes along with their server
+# Nodes are forked, because these imports take most of a second of CPU time.
+PRELOAD = ("kv_app.main",)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,3 +202,20 @@ def node_environments(
         for node in nodes:
             node["DATA_DIR"] = str(context.data_dir.absolute() / node["NODE_ID"])
     return [node | shared | {"PORT": str(port)} for node, port in zip(nodes, ports, strict=True)]
+
+
+class _ThreadServers(threading.local):
+    """Each thread has its own servers, because a child exits with the thread that started it."""
+
+    def __init__(self) -> None:
+        self.by_python_path: dict[str | None, ForkServer] = {}
+
+
+_servers = _ThreadServers()
+
+
+def fork_server_for(environment: Mapping[str, str]) -> ForkServer:
+    """Return the server for the copy of the store that this environment's PYTHONPATH selects."""
+    return _servers.by_python_path.setdefault(
+        environment.get("PYTHONPATH"), ForkServer(PRELOAD, environment)
+    )

@@ -3,7 +3,7 @@
 import math
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import replace
 from datetime import datetime, timedelta
 from itertools import accumulate, islice, pairwise, takewhile
@@ -13,7 +13,7 @@ import msgspec
 
 from orchestration.engines.interface.server import Relation
 from orchestration.errors import UsageError
-from orchestration.failover.drill.analysis import named_servers, protection
+from orchestration.failover.drill.analysis import protection
 from orchestration.failover.drill.analysis.attribution import Causes, Checks, Symptoms
 from orchestration.failover.drill.analysis.delays import Delays
 from orchestration.failover.drill.analysis.kinds import Kinds
@@ -161,9 +161,7 @@ def _relations(run: DrillRun, outages: Sequence[Outage]) -> list[Relation | None
         roster = Roster(sightings)
         return [roster.relation_across(outage, is_service=is_service) for outage in outages]
     starts = {start.server: start for start in run.events(Start)}
-    return [
-        named_servers.relation_across(outage, starts, is_service=is_service) for outage in outages
-    ]
+    return [_relation_by_name(outage, starts, is_service=is_service) for outage in outages]
 
 
 def _timeouts_ns(
@@ -314,3 +312,19 @@ def _reader_result(batches: Iterable[Reads]) -> ReaderResult:
     return ReaderResult(
         p50_ms=percentile(50), p99_ms=percentile(99), **{name: totals[name] for name in names}
     )
+
+
+def _relation_by_name(
+    outage: Outage, starts: Mapping[str, Start], *, is_service: bool
+) -> Relation | None:
+    """Relate servers of which a drill has recorded only names and starts, and no identities.
+
+    Return None for an unchanged name, which a restart keeps on some engines.
+    """
+    if not outage.new_server:
+        return None
+    old, new = starts.get(outage.old_server), starts.get(outage.new_server)
+    is_restart = old and new and old.address == new.address and new.at_ns > outage.start_ns
+    if not is_restart:
+        return Relation.OTHER_NODE
+    return Relation.UNKNOWN if is_service else Relation.RESTARTED

@@ -24,7 +24,6 @@ from orchestration.latency.records.run import (
     TrialStatus,
     stored_histogram,
 )
-from orchestration.latency.results.catch_up import catch_up_figure, predicted_catch_up_ms
 from orchestration.latency.results.figure import Figure
 from orchestration.latency.results.keeping_up import KeptUp, kept_up
 from orchestration.latency.results.latencies import (
@@ -39,6 +38,7 @@ from orchestration.latency.results.validity import (
     RATE,
     has_enough_samples,
     has_service_time,
+    is_at_most_slowed,
     model_of,
     reasons_of,
     refusal,
@@ -46,6 +46,7 @@ from orchestration.latency.results.validity import (
     with_headline,
     worst_status,
 )
+from orchestration.latency.trials.audit import FOREIGN_SHARE
 from orchestration.load.contract.histogram import LatencyCounts
 from orchestration.load.contract.tasks import Tasks, merged_tasks
 
@@ -348,8 +349,8 @@ def _summarize_trials(
         tasks=merged_tasks([row.tasks for row in trials if row.tasks]),
         has_unqueued_latencies=any(row.unqueued_ms for row in trials),
         rough_ms=_rough(trials),
-        catch_up_ms=catch_up_figure(trials),
-        theory_catch_up_ms=predicted_catch_up_ms(trials),
+        catch_up_ms=_catch_up_figure(trials),
+        theory_catch_up_ms=_predicted_catch_up_ms(trials),
     )
 
 
@@ -504,3 +505,32 @@ def response_times(rows: Sequence[TrialRow], configuration: Configuration) -> La
 @lru_cache(maxsize=64)
 def _merged(histograms: tuple[str, ...]) -> LatencyCounts:
     return stats.merge_histograms(map(stored_histogram, histograms))
+
+
+def _catch_up_figure(trials: Sequence[TrialRow]) -> Figure | None:
+    """Return the mean over the trials; None if one has no value, since that may be the worst.
+
+    If the mean latency is marked, the catch-up time gets the same mark. It stays unmarked if CPU
+    contention or lag is the only cause, and the latency is at most `FOREIGN_SHARE` of the catch-up
+    time.
+    """
+    times_ms = [row.catch_up_ms for row in trials if row.catch_up_ms is not None]
+    latency = latency_figure(trials, "mean")
+    if len(times_ms) < len(trials) or latency is None:
+        return None
+    mean = estimate(times_ms).not_below(0.0)
+    # A busy machine has added at most the whole latency, which at k=0 is tiny beside the links.
+    is_unaffected = (
+        is_at_most_slowed(trials, "mean") and latency.value <= FOREIGN_SHARE * mean.value
+    )
+    if latency.is_valid or is_unaffected or not mean.value:
+        return Figure(mean.value, mean.interval, origin=latency.origin)
+    return Figure(mean.value, None, latency.mark, latency.reasons, latency.origin)
+
+
+def _predicted_catch_up_ms(trials: Sequence[TrialRow]) -> float | None:
+    """Return what the link delays alone cause, if the trials measured it and a model applies."""
+    wait = model_of(trials[0])
+    if isinstance(wait, str) or trials[0].catch_up_ms is None:
+        return None
+    return replace(wait, write_quorum=len(wait.links)).mean_ms - wait.mean_ms

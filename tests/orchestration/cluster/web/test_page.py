@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
 from orchestration.cluster.web import parity
+from orchestration.cluster.web.command import closing_document
 from orchestration.cluster.web.controller import Controller
-from orchestration.cluster.web.ending import document
 from orchestration.cluster.web.page import MOST_ROWS, SHOWN_S, PageModel, Rank, predicted_ms
 from orchestration.cluster.web.suggestion import Sweep, as_typed, sweep_options
 from orchestration.cluster.web.view import Card, Failover, View
@@ -443,7 +443,11 @@ def test_later_match_does_not_withdraw_a_mismatch():
     board.add_parity(match, 9)
     expected = {"tone": "bad", "text": "At 9 s, both matched. At 5 s, n1 differed."}
     assert board.state(9)["parity"] == expected
-    assert document(board, match).check == ("Parity", "both matched. At 5 s, n1 differed.", "bad")
+    assert closing_document(board, match).check == (
+        "Parity",
+        "both matched. At 5 s, n1 differed.",
+        "bad",
+    )
 
 
 @pytest.mark.parametrize(("writes", "is_shown"), [(99, False), (100, True)])
@@ -457,7 +461,7 @@ def test_a_p99_is_shown_once_a_write_lies_beyond_it(writes, is_shown):
 
 
 def printed_table(board):
-    table = document(board, parity.parity_line("both matched", "good")).table
+    table = closing_document(board, parity.parity_line("both matched", "good")).table
     return {column.heading.split()[0]: column.texts for column in table.columns}
 
 
@@ -592,7 +596,7 @@ def test_failover_that_may_have_lost_writes_is_in_the_table_and_the_last_output(
     play(board, view(1))
     board.add_failover(Failover(leader="n1", is_forced=False), 2)
     assert board.state(2)["rows"][0]["lost"] == "possible"
-    (warning,) = document(board, parity.parity_line("unchecked", "doubtful")).warnings
+    (warning,) = closing_document(board, parity.parity_line("unchecked", "doubtful")).warnings
     assert "may have been lost" in warning.cause
 
 

@@ -9,8 +9,12 @@ import pytest
 from kv_app.settings import Settings
 from orchestration.engines.base import local
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.forking import fork_server_for
-from orchestration.engines.kv.local import NODE_VARIABLES, LocalKvCluster, node_environments
+from orchestration.engines.kv.local import (
+    NODE_VARIABLES,
+    LocalKvCluster,
+    fork_server_for,
+    node_environments,
+)
 from orchestration.errors import PortTakenError
 from orchestration.system import processes
 from orchestration.system.network import free_ports
