@@ -347,7 +347,7 @@ def failover(**chosen: Any) -> int:
 
     The command checks all nodes, prints its plan, and asks for confirmation. After the promotion it
     sends one write to verify that the cluster accepts writes. If the database elects its own
-    leader, use `quorumeter node kill` to cause a failover.
+    leader, use `quorumeter node crash` to cause a failover.
     """
     from orchestration.cluster import failover as failover_command
 

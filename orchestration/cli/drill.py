@@ -14,6 +14,7 @@ from orchestration.cli.options import Parsed
 from orchestration.cli.rehearse import OF_REHEARSAL, has_application, run_rehearsal
 from orchestration.config import limits, rehearsal
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.fault_names import with_shown_names
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
 from orchestration.config.requirements import APPLICATION_QUANTITIES, READER_QUANTITIES
 from orchestration.config.target import engine_at, parse_probe_address
@@ -118,7 +119,7 @@ _NEED_URL: Final = ("trigger", "times", "expect", "duration_s", "reader_url", "p
             "stale": "Percentage of reads right after a write that missed it (with --reader).",
             "visible": "Time within which 99% of the writes were visible (with --reader).",
         },
-        "Faults of a rehearsal": {str(name): text for name, text in rehearsal.MEANINGS.items()},
+        "Faults of a rehearsal": with_shown_names(rehearsal.MEANINGS),
     },
 )
 @click.argument("url", type=_ADDRESS, required=False, metavar="URL")

@@ -3,9 +3,10 @@
 
 from copy import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import click
+from click.shell_completion import CompletionItem
 
 from orchestration.cli import cluster_options, options
 from orchestration.cli.cluster_options import cluster_group, one_cluster, scenario_request, warned
@@ -13,6 +14,7 @@ from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import TARGET, Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.fault_names import find_own_name, with_shown_names
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.registry import ENGINES
@@ -243,7 +245,7 @@ def _with_promoter(cluster: ClusterRequest, promoter: str | None) -> ClusterRequ
 
 
 _ACTIONS = {
-    "freeze": "Suspend the node. Its connections stay open, but it does not respond.",
+    "freeze": "Freeze the node. Its connections stay open, but it does not respond.",
     "thaw": "Resume a frozen node.",
     "kill": "Kill the node. It loses all data that is only in memory.",
     "start": "Start a killed node again.",
@@ -252,16 +254,39 @@ _ACTIONS = {
     "slow-disk": "Add 100 ms to each disk sync. Requires kv from `quorumeter up --ack fsync`.",
     "restore-disk": "Return the disk to its normal speed.",
 }
+_SHOWN_ACTIONS = with_shown_names(_ACTIONS)
+
+
+class _ActionChoice(Choice):
+    """Accepts both names of an action, but offers only the one that the help shows."""
+
+    def __init__(self) -> None:
+        super().__init__(_SHOWN_ACTIONS)
+        self.choices = tuple(_SHOWN_ACTIONS | _ACTIONS)  # to Click, these are all valid values
+
+    @override
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        action = find_own_name(value.lower(), _ACTIONS)
+        if action is None:
+            return super().convert(value, param, ctx)  # raises the error that lists the choices
+        return action
+
+    @override
+    def shell_complete(
+        self, ctx: click.Context, param: click.Parameter, incomplete: str
+    ) -> list[CompletionItem]:
+        items = super().shell_complete(ctx, param, incomplete)
+        return [item for item in items if item.value in _SHOWN_ACTIONS]
 
 
 @command(
     examples={
-        "quorumeter node freeze follower1": "Make a follower unresponsive.",
+        "quorumeter node pause follower1": "Make a follower unresponsive.",
         "quorumeter node thaw follower1": "Let it continue.",
     },
-    terms={"Actions": _ACTIONS},
+    terms={"Actions": _SHOWN_ACTIONS},
 )
-@click.argument("action", metavar="ACTION", type=Choice(_ACTIONS))
+@click.argument("action", metavar="ACTION", type=_ActionChoice())
 @click.argument("name")
 def node(action: str, name: str) -> int:
     """Inject a fault into a node, or undo the fault.

@@ -11,6 +11,7 @@ from orchestration.cli.options import Parsed
 from orchestration.config import limits, rehearsal, requirements
 from orchestration.config.cluster import ClusterRequest, parse_engine
 from orchestration.config.custom_workload import CustomRequest
+from orchestration.config.fault_names import with_shown_names
 from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.errors import UsageError
@@ -100,7 +101,7 @@ OF_REHEARSAL: Final = (
         "Output": (options.dry_run, options.out, options.label, options.json, options.quiet),
     },
     terms={
-        "Faults": {str(name): text for name, text in rehearsal.MEANINGS.items()},
+        "Faults": with_shown_names(rehearsal.MEANINGS),
         "Quantities of --require, for each fault": {
             "app_downtime": "Longest downtime of a request of the application.",
             "app_errors": "Number of the application's requests that failed.",

@@ -5,6 +5,7 @@ from copy import replace
 from typing import Final, Literal
 
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.fault_names import find_own_name, shown_name
 from orchestration.engines.interface import registry
 from orchestration.engines.interface.registry import find
 from orchestration.engines.interface.spec import ClusterSpec
@@ -34,11 +35,15 @@ ENGINES: Final = tuple(
 
 
 def parse_faults(text: str, name: str) -> tuple[Fault, ...]:
-    known = {str(fault): fault for fault in MEANINGS}
-    names = [part.strip() for part in text.split(",")]
-    if not set(names) <= set(known):
-        raise bad_value(name, text, f"one or more of {series(known)}, separated by commas")
-    return tuple(dict.fromkeys(known[name] for name in names))
+    faults: list[Fault] = []
+    for part in text.split(","):
+        fault = find_own_name(part.strip(), MEANINGS)
+        if fault is None:
+            choices = series(map(shown_name, MEANINGS))
+            raise bad_value(name, text, f"one or more of {choices}, separated by commas")
+        if fault not in faults:
+            faults.append(fault)
+    return tuple(faults)
 
 
 def _followers_needed(k: int) -> int:
@@ -78,7 +83,7 @@ def choose_cluster(request: ClusterRequest, k: int, faults: Collection[Fault]) -
     if not spec.followers or (spec.followers < needed and set(faults) & set(FAILOVERS)):
         raise UsageError(
             f"A rehearsal with k={k} requires {count(needed, engine.follower_noun)}, because one "
-            "of them is promoted. Raise --followers, or pass --faults one-standby,no-quorum."
+            "of them is promoted. Raise --followers, or pass --faults silent-follower,no-quorum."
         )
     return spec
 

@@ -386,7 +386,7 @@ def test_engine_that_elects_its_leader_is_not_promoted(tool, state, require_serv
     assert "--k does not apply" in refuse(tool, "up", "--engine", "etcd", "--k", "1", code=64)
     up = succeed(tool, "up", "--engine", "etcd", "--size", "3", "--json")
     assert "elect a new leader" in refuse(tool, "watch", code=64)
-    assert "quorumeter node kill" in refuse(tool, "failover", "--to", up["follower_urls"][0])
+    assert "quorumeter node crash" in refuse(tool, "failover", "--to", up["follower_urls"][0])
     # An http URL would otherwise mean the built-in store.
     plan = succeed(tool, "sweep", "--attach", up["leader_url"], "--dry-run", "--out", tmp_path)
     assert "etcd" in plan

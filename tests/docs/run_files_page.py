@@ -19,6 +19,7 @@ from typing import get_type_hints
 import msgspec
 from msgspec import inspect as kinds
 
+from orchestration.config import rehearsal
 from orchestration.histories.operation import Operation
 from tests.docs.pages import ROOT, anchor_of
 
@@ -71,6 +72,9 @@ def _alternatives(kind, links):
             words = [word for part in kind.types for word in _alternatives(part, links)]
             # The order of a union depends on typing's caches.
             return sorted(set(words), key=lambda word: (word == "null", word))
+        case kinds.LiteralType() if {*kind.values} == {*rehearsal.MEANINGS}:
+            # One of them is stored under another name, which the manual explains in one place.
+            return ["[stored name of a fault](#names-of-faults)"]
         case kinds.LiteralType():
             return [f"`{value}`" if value else "empty" for value in sorted(kind.values)]
         case kinds.EnumType():

@@ -323,7 +323,7 @@ class ClusterAdministration(Administration):
 
     def _how_to_replace(self, leader: NodeStatus) -> str:
         if OWN_RULE in self._engine.promotes:
-            return f"To cause an election, run `quorumeter node kill {leader.name}`."
+            return f"To cause an election, run `quorumeter node crash {leader.name}`."
         return f"To make another node the {self._leader_noun}, name it with --to."
 
     def _check_quorum(self, k: int | None, status: ClusterStatus) -> None:
@@ -422,7 +422,7 @@ class ClusterAdministration(Administration):
         if not _working_leader(status) and (best.position or 0) > (target.position or 0):
             return (
                 f"Cannot promote {target.name}, because {best.name} has more data and could not "
-                f"follow it. Omit --to, or run `quorumeter node kill {best.name}` first."
+                f"follow it. Omit --to, or run `quorumeter node crash {best.name}` first."
             )
         return ""
 

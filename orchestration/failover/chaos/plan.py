@@ -15,6 +15,7 @@ from orchestration.analysis.links import leaders_zone, same_links, zones_of_node
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.fault_names import shown_name
 from orchestration.config.limits import format_quorums
 from orchestration.engines.base.faults.injection import FAULTS, SILENT_FOLLOWER, Fault, injectable
 from orchestration.engines.interface.cluster_fields import scenario_fields
@@ -435,7 +436,8 @@ def _faults(text: str | None, spec: ClusterSpec) -> tuple[Fault, ...]:
 
 
 def _names(faults: str) -> list[str]:
-    return faults.replace(" ", "").split(",")
+    """The names to store, which in a chaos run are those that the help shows."""
+    return [shown_name(name) for name in faults.replace(" ", "").split(",")]
 
 
 def _rule(name: str | None, engine: Engine) -> str:

@@ -17,6 +17,7 @@ from orchestration.cli.cluster_options import EXISTING_CLUSTER
 from orchestration.cli.command import Command
 from orchestration.cli.main import SECTIONS, cli, run
 from orchestration.config.cluster import FIELDS
+from orchestration.config.fault_names import shown_name
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario_file import shipped_scenarios
 from orchestration.decide.advise.choice.requirements import parse as parse_requirements
@@ -127,7 +128,7 @@ def test_short_help_shows_all_usual_options(command, output):
     [
         ("sweep", ["-f,", "-H,", "-u,", "-t,", "--k", "--attach", "sweep --workload lab"]),
         ("web", ["-f,", "-H,", "-u,", "--k", "--attach", "--web-port", "web -f locustfile.py"]),
-        ("node", ACTIONS),
+        ("node", [*map(shown_name, ACTIONS)]),
         ("", COMMANDS),
     ],
 )
@@ -215,7 +216,7 @@ def test_help_explains_every_fault_rule_action_and_scenario(output):
     rules = {rule for engine in ENGINES.values() for rule in engine.promotes} - {OWN_RULE}
     assert {*faults.chaos.terms["Fault types"]} == {*FAULTS}
     assert {*faults.chaos.terms["Promotion rules"]} == rules
-    assert {*faults.node.terms["Actions"]} == {*ACTIONS}
+    assert {*faults.node.terms["Actions"]} == {*map(shown_name, ACTIONS)}
     text = output("chaos", "--help")
     assert all(f"\n  {name} " in text for name in (*FAULTS, *rules))
     assert all(name in output("sweep", "--help") for name in shipped_scenarios())

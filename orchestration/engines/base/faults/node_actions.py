@@ -85,7 +85,7 @@ def apply_action(action: str, cluster: Cluster, name: str) -> str:
         _start(cluster, node)
     elif fault == "slow-disk":
         if not isinstance(cluster, SlowsDisks):
-            raise UsageError(f"This engine does not support {action}. Use freeze instead.")
+            raise UsageError(f"This engine does not support {action}. Use pause instead.")
         _require_running(node, may_be_frozen=False)
         cluster.slow_disk(name, SYNC_DELAY_MS if begins else 0)
     else:
