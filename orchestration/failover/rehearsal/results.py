@@ -23,7 +23,7 @@ from orchestration.config.thresholds import Threshold
 from orchestration.failover.drill import results as drill_results
 from orchestration.failover.drill import verdict as drill_verdict
 from orchestration.failover.drill.analysis.baseline import MIN_GAP_NS
-from orchestration.failover.drill.analysis.kinds import is_read, is_write, without_ids
+from orchestration.failover.drill.analysis.kinds import is_read, is_write
 from orchestration.failover.drill.analysis.recovery import is_inside
 from orchestration.failover.drill.analysis.series import LEAD_NS, is_hanging
 from orchestration.failover.drill.records import NS_PER_S, DrillRun, Round, rounded_s
@@ -44,6 +44,7 @@ from orchestration.failover.rehearsal.summary import (
     RehearsalSummary,
 )
 from orchestration.load.contract.request_log import Line, Response, Waiting
+from orchestration.load.contract.request_names import without_ids
 from orchestration.text import count
 
 # Only this much of the baseline says how long a read takes, since the first ones are slow.

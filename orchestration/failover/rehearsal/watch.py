@@ -15,7 +15,7 @@ from typing import Final
 from orchestration.config.rehearsal import CRASHES, FAILOVERS, Fault
 from orchestration.engines.interface.registry import find
 from orchestration.errors import ClusterError, QuorumeterError, UsageError
-from orchestration.failover.drill.analysis.kinds import is_write, without_ids
+from orchestration.failover.drill.analysis.kinds import is_write
 from orchestration.failover.drill.live.application import LONGEST_SETUP_NS, Application
 from orchestration.failover.drill.live.monitor import Monitor
 from orchestration.failover.drill.live.table import in_background
@@ -34,6 +34,7 @@ from orchestration.failover.rehearsal.search import Found
 from orchestration.failover.rehearsal.signs import Signs
 from orchestration.failover.rehearsal.writes import has_controls, recurring_kinds, search_until
 from orchestration.load.contract.request_log import Response
+from orchestration.load.contract.request_names import without_ids
 from orchestration.workload.application import ApplicationError, RunningApplication
 
 # However long a promotion takes, the application gets this long to meet the read-only server.

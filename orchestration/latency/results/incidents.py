@@ -13,8 +13,9 @@ from orchestration.latency.results.configurations import Configuration, valid_am
 from orchestration.latency.results.settling import is_long_enough, remaining_shift, silent_tasks
 from orchestration.latency.results.waiting import Doubt
 from orchestration.latency.trials.evidence import has_many_errors
-from orchestration.load.contract.behavior import merged_mix, merged_runs, without_ids
+from orchestration.load.contract.behavior import merged_mix, merged_runs
 from orchestration.load.contract.first_failures import BACKGROUND
+from orchestration.load.contract.request_names import without_ids
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.load.contract.tasks import merged_tasks
 from orchestration.report.document import Block, Caution, Passage, Section
@@ -139,8 +140,9 @@ def _unmeasured_requests(run: Run) -> Iterator[Caution]:
     if not measured or OTHER_REQUESTS in measured:  # that pool can have any request
         return
     behaviors = [row.behavior for row in (*run.rows, *run.set_aside) if row.behavior]
-    seen = {name for behavior in behaviors for name in behavior.names}
-    seen.update(merged_runs(merged_mix(run.manifest.survey or []).values()).requests)
+    sent = [name for behavior in behaviors for name in behavior.names]
+    sent.extend(merged_runs(merged_mix(run.manifest.survey or []).values()).requests)
+    seen = {without_ids(name) for name in sent}
     if names := sorted(seen - measured - {OTHER_REQUESTS}):
         short = short_names(seen | measured, NAME_CHARACTERS)
         shown = [code(short[name]) for name in names[:MOST_UNMEASURED]]

@@ -1,6 +1,5 @@
 """What the new users of a trial did: how they started, and which requests each task sent."""
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import zip_longest
@@ -19,8 +18,6 @@ HEAD_START_TASKS_AT_ONCE: Final = 4
 # How long users may take to reach different steps of a sequence.
 LONGEST_STAGGERING_S: Final = 30.0
 OVERLOAD_ERRORS: Final = frozenset({"http_429", "http_502", "http_503", "http_504"})
-# A number, or a long word with a digit, as a whole part of a URL.
-_ID: Final = re.compile(r"(?<=[/=])(?:\d+|(?=[\w-]*\d)[\w-]{8,})(?![\w-])")
 
 
 class TaskRuns(msgspec.Struct):
@@ -77,10 +74,6 @@ class Behavior(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     users: dict[str, int] = {}
     names: list[str] = []
     has_ignored_leader: bool = False
-
-
-def without_ids(name: str) -> str:
-    return _ID.sub("*", name)
 
 
 def is_overload_error(error: str) -> bool:

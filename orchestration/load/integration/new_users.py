@@ -32,9 +32,9 @@ from orchestration.load.contract.behavior import (
     Behavior,
     Mix,
     TaskRuns,
-    without_ids,
 )
 from orchestration.load.contract.plan import LoadPlan, Share
+from orchestration.load.contract.request_names import without_ids
 from orchestration.load.contract.results import MAX_REQUEST_NAMES, OTHER_REQUESTS
 from orchestration.load.contract.tasks import LOGIN_SILENCE_S, LONGEST_LOGINS_S
 from orchestration.load.measuring.observer import of_calling_user
@@ -301,14 +301,14 @@ class NewUsers:
         pause(tasks)
 
     def _counted_name(self, name: str) -> str:
-        name = _without_ids(name)
+        name = _grouped_name(name)
         if len(self._names) < MAX_REQUEST_NAMES:
             self._names.add(name)
         return name if name in self._names else OTHER_REQUESTS
 
 
 @lru_cache(maxsize=MAX_COUNTED_NAMES)
-def _without_ids(name: str) -> str:
+def _grouped_name(name: str) -> str:
     return without_ids(storable_name(name))
 
 

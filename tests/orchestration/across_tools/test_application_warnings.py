@@ -1,6 +1,7 @@
 """What a run noticed about the user's application reaches its report and the memo."""
 
 import json
+import re
 
 import pytest
 
@@ -87,3 +88,13 @@ def test_requests_that_were_turned_away_are_not_called_a_backlog(tmp_path, capsy
     run(["report", str(sweep)])
     text = " ".join(capsys.readouterr().out.split())
     assert "may not sustain 20 tasks/s, because requests timed out or were turned away" in text
+
+
+@pytest.mark.parametrize(
+    ("sent", "unmeasured"),
+    [("GET /*", ""), ("GET /item-4", ""), ("GET /bills/*.pdf", ""), ("GET /cart", "GET /cart")],
+)
+def test_request_is_measured_if_one_with_another_id_is(tmp_path, sent, unmeasured):
+    requests = {"GET /item-3": Request(1), "GET /bills/7.pdf": Request(1)}
+    *_, document = reported(tmp_path, simulated_custom.sweep(requests, behavior={"names": [sent]}))
+    assert "".join(re.findall(r"The users sent `(.*?)`", warnings_in(document))) == unmeasured

@@ -1,27 +1,22 @@
 """Groups request names that differ only in an ID into one kind of request; pure.
 
-Unless a locustfile passes ``name=``, Locust names a request after its URL. ``POST /bills/17/pay``
-may never be sent again, so only the kind ``POST /bills/*/pay`` can show whether payments recovered.
+``POST /bills/17/pay`` may never be sent again, so only the kind ``POST /bills/*/pay`` can show
+whether payments recovered.
 """
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from itertools import islice
 from typing import Final
 
 from orchestration.load.contract.request_log import Line, Response
+from orchestration.load.contract.request_names import URL_PART, without_ids
 
 SAMPLE_LINES: Final = 5_000
 # A word is an ID too if this many names differ only in it, and each was sent only once.
 MIN_VARIANTS: Final = 10
 # A name that was sent this often is a page of its own, such as /users/me beside /users/alice.
 MIN_REPETITIONS: Final = 10
-# A segment of a path, or a value in a query.
-_PART: Final = re.compile(r"(?<=[/=])[^/?&=]+")
-# A number, also as in "item-3", or a word with several digits. "v2" and "step1" are not IDs.
-_ID: Final = re.compile(r"(^|[-_+])\d$|\d\D*\d")
 _READING_METHODS: Final = ("GET ", "HEAD ")
 _WRITING_METHODS: Final = ("POST ", "PUT ", "PATCH ", "DELETE ")
 
@@ -45,11 +40,6 @@ class Kinds:
         return next((pattern for pattern in _patterns(name) if pattern in self._patterns), name)
 
 
-@lru_cache(maxsize=SAMPLE_LINES)
-def without_ids(name: str) -> str:
-    return _PART.sub(lambda part: "*" if _ID.search(part[0]) else part[0], name)
-
-
 def is_read(name: str) -> bool:
     return name.upper().startswith(_READING_METHODS)
 
@@ -60,5 +50,5 @@ def is_write(name: str) -> bool:
 
 def _patterns(name: str) -> Iterator[str]:
     """Yield the name with ``*`` in place of each of its parts in turn."""
-    for part in _PART.finditer(name):
+    for part in URL_PART.finditer(name):
         yield f"{name[: part.start()]}*{name[part.end() :]}"

@@ -14,8 +14,9 @@ from collections import Counter, defaultdict, deque
 from functools import cached_property
 from typing import Final
 
-from orchestration.failover.drill.analysis.kinds import SAMPLE_LINES, is_write, without_ids
+from orchestration.failover.drill.analysis.kinds import SAMPLE_LINES, is_write
 from orchestration.load.contract.request_log import Response
+from orchestration.load.contract.request_names import without_ids
 
 # A page that takes the place of one in five titles occurs three times among so many responses.
 WINDOW: Final = 15

@@ -1,0 +1,33 @@
+"""Which parts of a request's name are IDs."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.load.contract.request_names import without_ids
+
+
+@pytest.mark.parametrize(
+    ("name", "grouped"),
+    [
+        ("POST /bills/17/pay", "POST /bills/*/pay"),
+        ("GET /item-3", "GET /*"),
+        ("GET /orders/3.json", "GET /orders/*.json"),
+        ("GET /orders/31.json?page=2", "GET /orders/*.json?page=*"),
+        ("GET /u/550e8400-e29b-41d4-a716-446655440000", "GET /u/*"),
+        ("GET /hosts/10.0.0.1", "GET /hosts/*"),
+    ],
+)
+def test_id_is_replaced(name, grouped):
+    assert without_ids(name) == grouped
+
+
+@pytest.mark.parametrize("name", ["GET /v2/users", "POST /checkout2", "GET /a.mp3", "step 12"])
+def test_page_of_its_own_keeps_its_name(name):
+    assert without_ids(name) == name
+
+
+@given(st.text("ab12/-.?=&*", max_size=20))
+def test_grouped_name_stays_as_it_is(name):
+    """A report groups names again that a load process has already grouped."""
+    assert without_ids(without_ids(name)) == without_ids(name)
