@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -41,3 +41,13 @@ class Counters:
                 ends = [np.interp(between_ns, self._at_ns, column) for column in columns]
                 return [float(last - first) / covered_ns for first, last in ends]
         return [math.nan] * self._count
+
+
+def cpu_times_s(processes: Iterable[psutil.Process]) -> dict[psutil.Process, float]:
+    """Return the CPU time of each of these processes that still exists."""
+    times_s = {}
+    for process in processes:
+        with suppress(psutil.Error):
+            times = process.cpu_times()
+            times_s[process] = times.user + times.system
+    return times_s

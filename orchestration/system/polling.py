@@ -1,4 +1,4 @@
-"""Waits for a cluster to reach a state."""
+"""Waits for a condition, such as a state of a cluster, and repeats calls that fail."""
 
 import time
 from collections.abc import Callable
@@ -12,6 +12,16 @@ RETRY_S = 15.0
 RETRY_PAUSE_S = 0.5
 
 
+def poll(condition: Callable[[], bool], timeout_s: float, pause_s: float = POLL_S) -> bool:
+    """Return whether a condition held in time. It is tested at least once, and again at the end."""
+    deadline_s = time.monotonic() + timeout_s
+    while not condition():
+        if time.monotonic() > deadline_s:
+            return False
+        time.sleep(pause_s)
+    return True
+
+
 def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 30.0) -> None:
     """Return once a condition holds; if it raises `ClusterError`, it is tried again.
 
@@ -19,17 +29,19 @@ def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 3
         ClusterError: It did not hold in time. The message contains ``problem``, a clause such as
             "node1 is not ready".
     """
-    deadline_s = time.monotonic() + timeout_s
-    while True:
+    last_error = ""
+
+    def holds() -> bool:
+        nonlocal last_error
         last_error = ""
         try:
-            if condition():
-                return
+            return condition()
         except ClusterError as error:
             last_error = f" Last error: {error}"
-        if time.monotonic() > deadline_s:
-            raise ClusterError(f"Timed out after {exact(timeout_s)} s: {problem}.{last_error}")
-        time.sleep(POLL_S)
+            return False
+
+    if not poll(holds, timeout_s):
+        raise ClusterError(f"Timed out after {exact(timeout_s)} s: {problem}.{last_error}")
 
 
 def holds_within(timeout_s: float, condition: Callable[[], bool]) -> bool:

@@ -5,11 +5,10 @@ import platform
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Annotated
 
@@ -17,6 +16,7 @@ import msgspec
 import psutil
 
 from orchestration.load.contract.passwords import mask_secrets
+from orchestration.system.polling import poll
 
 # The time between the request to exit and the kill; short, so that six nodes stop within 2 s.
 GRACE_S = 1.2
@@ -245,9 +245,7 @@ def freeze(processes: Sequence[psutil.Process]) -> None:
     for process in processes:
         with suppress(psutil.NoSuchProcess):
             process.suspend()
-            deadline_s = time.monotonic() + FREEZE_TIMEOUT_S
-            while process.status() not in INACTIVE and time.monotonic() < deadline_s:
-                time.sleep(0.001)
+            poll(partial(_is_inactive, process), FREEZE_TIMEOUT_S, pause_s=0.001)
 
 
 def kill(processes: Sequence[psutil.Process]) -> None:
@@ -327,12 +325,12 @@ def tail(log_path: Path, start: int = 0) -> str:
 
 
 def _wait(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:
-    deadline_s = time.monotonic() + timeout_s
-    remaining = [process for process in processes if _is_alive(process)]
-    while remaining and time.monotonic() < deadline_s:
-        time.sleep(POLL_S)
-        remaining = [process for process in remaining if _is_alive(process)]
-    return remaining
+    poll(lambda: not any(map(_is_alive, processes)), timeout_s, POLL_S)
+    return [process for process in processes if _is_alive(process)]
+
+
+def _is_inactive(process: psutil.Process) -> bool:
+    return process.status() in INACTIVE
 
 
 def _is_alive(process: psutil.Process) -> bool:

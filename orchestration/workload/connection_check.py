@@ -41,6 +41,7 @@ from orchestration.load.contract.locustfile import URL_VARIABLE
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.system import processes
 from orchestration.system.network import HOST
+from orchestration.system.polling import poll
 from orchestration.workload import locust
 from orchestration.workload.application import ApplicationError, RunningApplication, status_of
 from orchestration.workload.idle_server import connections_to, side_processes
@@ -139,7 +140,7 @@ class ConnectionCheck:
             UsageError: A user of the locustfile has no task.
         """
         watch = _ServerWatch(self._database, self._port, application)
-        _wait_for(watch.is_clear, SIDE_STEP_S)
+        poll(watch.is_clear, SIDE_STEP_S, POLL_S)
         watch.restart()
         has_migrated = self._database.total_connections() > self._own_connections
         may_be_of_side = bool(watch.side().connections) and not watch.is_clear()
@@ -153,7 +154,7 @@ class ConnectionCheck:
             ports = frozenset({listening_address(workload.host)[1], *application.ports()})
             request = CheckRequest(has_migrated, ports, str(folder / "report.json"))
             locust_failure = self._visit(workload, request, folder, watch.has_connected)
-            if _wait_for(watch.has_connected, LATE_CONNECTION_S):
+            if poll(watch.has_connected, LATE_CONNECTION_S, POLL_S):
                 return
             application.check_running()
             report = _read_report(Path(request.report_path))
@@ -165,7 +166,7 @@ class ConnectionCheck:
     def _has_connected_worker(self, watch: _ServerWatch) -> bool:
         """Whether a process beside the server stays, and has used the database."""
         total = self._database.total_connections()
-        if _wait_for(lambda: not watch.side().processes, LONGEST_MIGRATION_S):
+        if poll(lambda: not watch.side().processes, LONGEST_MIGRATION_S, POLL_S):
             return False
         if watch.seen_connected & watch.side().processes:  # its pool may have closed since
             return True
@@ -203,9 +204,10 @@ class ConnectionCheck:
         child = processes.spawn(locust.command_line(load), variables, log_path)
         running = LocustProcesses(child)
         try:
-            _wait_for(
+            poll(
                 lambda: child.poll() is not None or has_connected(),
                 IMPORT_TIMEOUT_S + LONGEST_VISIT_S,
+                POLL_S,
             )
             exit_code = child.poll()
         finally:
@@ -214,15 +216,6 @@ class ConnectionCheck:
             return ""
         locust.check_tasks(exit_code, log_path)
         return f"Locust exited with code {exit_code}{locust.logged_cause(log_path)}."
-
-
-def _wait_for(condition: Callable[[], bool], timeout_s: float) -> bool:
-    deadline_s = time.monotonic() + timeout_s
-    while not condition():
-        if time.monotonic() > deadline_s:
-            return False
-        time.sleep(POLL_S)
-    return True
 
 
 def _read_report(path: Path) -> CheckReport:

@@ -14,6 +14,7 @@ import psutil
 
 from orchestration.analysis.pilot import LIMIT, Choice, Step, decide
 from orchestration.runs.pilot import Pilot
+from orchestration.system.counters import cpu_times_s
 from orchestration.system.machine import machine
 from orchestration.text import exact
 
@@ -61,20 +62,11 @@ def measure_cpu_share(server_pids: Collection[int]) -> float:
         with suppress(psutil.Error):
             process = psutil.Process(pid)
             processes |= {process, *process.children(recursive=True)}
-    before = _cpu_times_s(processes)
+    before = cpu_times_s(processes)
     started_s = time.monotonic()
     time.sleep(STEP_S)
-    after = _cpu_times_s(before.keys())
+    after = cpu_times_s(before.keys())
     elapsed_s = time.monotonic() - started_s
     hardware = machine()
     cores: float = min(hardware["cores"], hardware["cpu_quota"] or math.inf)
     return sum(used_s - before[process] for process, used_s in after.items()) / elapsed_s / cores
-
-
-def _cpu_times_s(processes: Collection[psutil.Process]) -> dict[psutil.Process, float]:
-    times_s = {}
-    for process in processes:
-        with suppress(psutil.Error):
-            times = process.cpu_times()
-            times_s[process] = times.user + times.system
-    return times_s

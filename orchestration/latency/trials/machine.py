@@ -26,7 +26,7 @@ from orchestration.engines.interface.engine import Engine
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.latency.records.run import MachineUse
 from orchestration.load.contract.results import TrialResult
-from orchestration.system.counters import UNREADABLE, Counters
+from orchestration.system.counters import UNREADABLE, Counters, cpu_times_s
 from orchestration.system.machine import control_files
 
 NS_PER_S: Final = 1e9
@@ -135,24 +135,15 @@ def measure_other_programs() -> float | None:
     """
     try:
         own = [psutil.Process(), *psutil.Process().children(recursive=True)]
-        own_before_s = _cpu_times_s(own)
+        own_before_s = cpu_times_s(own)
         in_use_before_s, _, total_before_s = _core_times()
         time.sleep(OTHERS_WATCHED_S)
         in_use_s, _, total_s = _core_times()
-        own_after_s = _cpu_times_s(own)
+        own_after_s = cpu_times_s(own)
     except UNREADABLE:
         return None
-    own_s = sum(spent_s - own_before_s.get(pid, spent_s) for pid, spent_s in own_after_s.items())
+    own_s = sum(spent_s - own_before_s.get(each, spent_s) for each, spent_s in own_after_s.items())
     return _ratio(max(in_use_s - in_use_before_s - own_s, 0.0), total_s - total_before_s)
-
-
-def _cpu_times_s(processes: Iterable[psutil.Process]) -> dict[int, float]:
-    spent_s = {}
-    for process in processes:
-        with suppress(psutil.Error):  # it has exited
-            times = process.cpu_times()
-            spent_s[process.pid] = times.user + times.system
-    return spent_s
 
 
 class _Share(NamedTuple):

@@ -18,7 +18,7 @@ from orchestration.engines.interface.capabilities import (
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.errors import ClusterError
 from orchestration.system import user_command
-from orchestration.system.polling import holds_within, with_retries
+from orchestration.system.polling import holds_within, poll, with_retries
 from orchestration.text import count, exact
 
 COMMAND_TIMEOUT_S = 120.0
@@ -126,14 +126,12 @@ class ServerQuorumCommand(QuorumCommand):
             return
         self._requested = _UNKNOWN
         output = self._run(k)
-        deadline_s = time.monotonic() + EFFECT_TIMEOUT_S
-        while not has_settled():
-            if time.monotonic() > deadline_s:
-                raise ClusterError(
-                    f"The --set-quorum command succeeded for k={k}, but that k was not in effect "
-                    f"after {exact(EFFECT_TIMEOUT_S)} s. Check that it changes this cluster, and "
-                    f"that the manager can use enough followers.{output}"
-                )
+        if not poll(has_settled, EFFECT_TIMEOUT_S):
+            raise ClusterError(
+                f"The --set-quorum command succeeded for k={k}, but that k was not in effect "
+                f"after {exact(EFFECT_TIMEOUT_S)} s. Check that it changes this cluster, and "
+                f"that the manager can use enough followers.{output}"
+            )
         self._requested = k
 
     def check_unchanged(self) -> None:

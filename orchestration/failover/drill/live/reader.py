@@ -26,6 +26,7 @@ from orchestration.failover.drill.analysis.roster import Roster
 from orchestration.failover.drill.live import table
 from orchestration.failover.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun, Reads
 from orchestration.failover.drill.timing import DRAIN_NS
+from orchestration.system.polling import poll
 
 TURN_S: Final = 1.0
 MAX_CONNECTIONS: Final = 8
@@ -77,9 +78,7 @@ class Reader:
             self._current.wakeup.set()
 
     def stop(self) -> None:
-        deadline_s = time.monotonic() + DRAIN_NS / NS_PER_S
-        while any(turn.has_writes for turn in self._turns[:]) and time.monotonic() < deadline_s:
-            time.sleep(table.POLL_S)
+        poll(lambda: not any(turn.has_writes for turn in self._turns[:]), DRAIN_NS / NS_PER_S)
         with self._lock:
             self._is_stopped = True
             for turn in self._turns:

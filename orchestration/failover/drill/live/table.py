@@ -1,7 +1,6 @@
 """The drill's table: writes to it, compares it with the history, and removes it."""
 
 import threading
-import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
@@ -18,6 +17,7 @@ from orchestration.engines.interface.probe import (
 from orchestration.failover.drill.analysis.roster import Roster
 from orchestration.failover.drill.records import Attempt, Check, Ranges, Setting, extend
 from orchestration.histories.operation import Outcome
+from orchestration.system.polling import poll
 
 MARKER: Final = 0
 """The first row. Writing it again shows that a connection leads to a working leader."""
@@ -45,11 +45,9 @@ def in_background[T](work: Callable[[], T]) -> Future[T]:
 def call_with_timeout[T](limit_s: float, work: Callable[[], T]) -> T:
     """Call a function with a time limit. Ctrl-C works meanwhile, also on Windows."""
     future = in_background(work)
-    deadline_s = time.monotonic() + limit_s
-    while not wait([future], POLL_S).done:
-        if time.monotonic() > deadline_s:
-            detail = f"the server did not respond within {limit_s:g} s"
-            raise ProbeError(Symptom.TIMED_OUT, detail, is_definite=False)
+    if not poll(lambda: bool(wait([future], POLL_S).done), limit_s, pause_s=0):
+        detail = f"the server did not respond within {limit_s:g} s"
+        raise ProbeError(Symptom.TIMED_OUT, detail, is_definite=False)
     return future.result()
 
 

@@ -35,6 +35,7 @@ from orchestration.failover.drill.live.recording import Clock, History, Logins
 from orchestration.failover.drill.records import NS_PER_MS, NS_PER_S, Attempt, DrillRun, Suspect
 from orchestration.failover.drill.timing import MAX_SPLIT_BRAIN_NS, PROBE_NS, STEADY_PROBE_NS
 from orchestration.histories.operation import Outcome
+from orchestration.system.polling import poll
 
 # Enough for logins to three silent hosts.
 MAX_LOGINS: Final = 100
@@ -117,13 +118,13 @@ class Writers:
         """Wait briefly for the writes in flight, and record the outcome of the rest as unknown."""
         with self._lock:
             self._is_stopping, self._end_ns = True, self._clock.tick()
-        deadline_s = time.monotonic() + DRAIN_S
-        while time.monotonic() < deadline_s:
+
+        def is_drained() -> bool:
             with self._lock:
                 self._clock.tick()
-                if not self._pool.writes_in_flight:
-                    break
-            time.sleep(TICK_NS / NS_PER_S)
+                return not self._pool.writes_in_flight
+
+        poll(is_drained, DRAIN_S, TICK_NS / NS_PER_S)
         with self._lock, closing(self.history):
             self._pool.close_idle()
             for pending in [*self._pool.pending]:

@@ -221,6 +221,6 @@ def test_limits_are_read_in_both_versions_of_control_groups(tmp_path):
 def test_other_programs_exclude_the_processes_that_the_tool_has_started(monkeypatch):
     """Of 75% CPU use, an application that warms up has 25%."""
     system = System(monkeypatch, busy=0.75)
-    monkeypatch.setattr(machine, "_cpu_times_s", lambda _: {LEADER: 0.5 * system.now_ns / S})
+    monkeypatch.setattr(machine, "cpu_times_s", lambda _: {LEADER: 0.5 * system.now_ns / S})
     monkeypatch.setattr(time, "sleep", lambda _: setattr(system, "now_ns", system.now_ns + S))
     assert machine.measure_other_programs() == pytest.approx(0.5)
