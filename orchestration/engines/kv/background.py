@@ -1,7 +1,9 @@
 """Background clusters of the built-in store.
 
-They need no supervisor, because the nodes delay their own links and have an API for their control.
-The state file is all that commands share.
+They need no supervisor. The servers of other engines rely on one to run the relay, and to remember
+the leader and k. The store's nodes delay their own links, know their leader and k, and have an API
+for their control. So commands call the nodes directly, and share only the state file. The same code
+serves containers, whose processes belong to Docker, and the clusters of earlier releases.
 """
 
 import os
