@@ -308,7 +308,8 @@ def marks_of(processes: Sequence[psutil.Process]) -> list[ProcessMark]:
     marks: list[ProcessMark] = []
     for process in processes:
         with suppress(psutil.Error):
-            marks.append(mark(process.pid))
+            if process.is_running():  # also false if another process has its pid now
+                marks.append(mark(process.pid))
     return marks
 
 

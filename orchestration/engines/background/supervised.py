@@ -121,7 +121,7 @@ class SupervisedBackground(Background):
                 supervisor.terminate()
                 holds_within(STOP_TIMEOUT_S, lambda: not self.is_running())
             members += _processes_of(read_record(self.state))
-        if left := processes.stop(_marks_of(members)):
+        if left := processes.stop(processes.marks_of(members)):
             raise ClusterError(
                 "Some processes of the background cluster did not exit (process IDs: "
                 f"{', '.join(str(mark.pid) for mark in left)}). Stop them manually, then run "
@@ -210,15 +210,6 @@ def _processes_of(record: Record) -> list[psutil.Process]:
         with suppress(psutil.NoSuchProcess):
             members += processes.family(process)
     return list(dict.fromkeys(members))
-
-
-def _marks_of(members: list[psutil.Process]) -> list[ProcessMark]:
-    marks = []
-    for process in members:
-        with suppress(psutil.Error):
-            if process.is_running():  # also false if another process has its pid now
-                marks.append(processes.mark(process.pid))
-    return marks
 
 
 def _remove_data_outside_state_folder(supervisor: ProcessMark) -> None:
