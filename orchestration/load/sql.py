@@ -17,7 +17,7 @@ from locust.env import Environment
 from locust.exception import RescheduleTask
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
-from orchestration.load.contract.task_check import ATTEMPTS, REHEARSAL_VARIABLE
+from orchestration.load.contract.task_check import ATTEMPTS, TASK_CHECK_VARIABLE
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.drivers.pool import CONNECTIONS
 from orchestration.load.drivers.sql import DEADLOCK, LOCK_TIMEOUT, SERIALIZATION, InvalidSqlError
@@ -60,8 +60,8 @@ class SqlUser(User):
             return
         participant = _Participant(run, self)
         try:
-            if outcome_path := os.environ.get(REHEARSAL_VARIABLE):
-                Path(outcome_path).write_text(participant.rehearse(), encoding="utf-8")
+            if outcome_path := os.environ.get(TASK_CHECK_VARIABLE):
+                Path(outcome_path).write_text(participant.try_tasks(), encoding="utf-8")
                 gevent.spawn(self.environment.runner.quit)
             else:
                 participant.take_part()
@@ -126,12 +126,12 @@ class _Participant:
             self._end_ns = now_ns() + run.plan.end_ns
         run.take_part(next_request, closed=False)
 
-    def rehearse(self) -> str:
+    def try_tasks(self) -> str:
         """Runs each task a few times; returns a sentence about the first fault, or ""."""
         try:
             self._start()
             transactions = sum(
-                self._rehearse_task(user, task)
+                self._try_task(user, task)
                 for user in self._users
                 for task in dict.fromkeys(user.tasks)
             )
@@ -168,7 +168,7 @@ class _Participant:
                     "Put a sequence of transactions in one task."
                 )
 
-    def _rehearse_task(self, user: SqlUser, task: Any) -> int:
+    def _try_task(self, user: SqlUser, task: Any) -> int:
         """Returns how many transactions ran; raises an error in the SQL, or of every attempt."""
         failures: list[DriverError] = []
         count = 0

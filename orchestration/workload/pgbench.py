@@ -55,7 +55,7 @@ MAX_CLIENTS: Final = 64
 # pgbench's time limit includes its start and its logins.
 START_S: Final = 0.25
 LOGIN_FACTOR: Final = 1.5
-# How long the last transactions of a trial, or the single one of a rehearsal, may take.
+# How long the last transactions of a trial, or the single one of a check, may take.
 FINISH_TIMEOUT_S: Final = 30.0
 INITIALIZE_TIMEOUT_S: Final = 900.0
 # About 25 million transactions.
@@ -336,7 +336,7 @@ def create_tables(scenario: Scenario, cluster: Cluster, secret: str) -> None:
         raise ClusterError(f"pgbench could not create its tables: {_error_of(output)}")
 
 
-def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
+def try_scripts(scenario: Scenario, cluster: Cluster, secret: str) -> None:
     """Run each script twice, and raise `UsageError` with its file and line if it fails."""
     pgbench = _pgbench_of(scenario, secret)
     url = cluster.leader_url

@@ -403,9 +403,9 @@ def prepare(scenario: Scenario, secret: str, cluster: Cluster, say: Callable[[st
         say(f"Running {Path(custom.init).name}.")
     initialize_database(cluster, custom.init, say, is_for_application=bool(custom.app))
     if custom.kind == "pgbench":
-        pgbench.rehearse(scenario, cluster, secret)
+        pgbench.try_scripts(scenario, cluster, secret)
     elif custom.kind == "sql":
-        sql.rehearse(scenario, cluster, secret)
+        sql.try_tasks(scenario, cluster, secret)
 
 
 def make_room_for(custom: CustomWorkload, init: str, cluster: Cluster) -> None:

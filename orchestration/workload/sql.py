@@ -8,7 +8,7 @@ from orchestration.config.scenario import Scenario
 from orchestration.engines.interface.protocol import Cluster
 from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan
-from orchestration.load.contract.task_check import ATTEMPTS, REHEARSAL_VARIABLE
+from orchestration.load.contract.task_check import ATTEMPTS, TASK_CHECK_VARIABLE
 from orchestration.system import processes
 from orchestration.workload.locust import (
     LOG_FILE_NAME,
@@ -23,14 +23,14 @@ from orchestration.workload.locust_process import LocustProcesses
 TIMEOUT_S = 120.0
 
 
-def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
+def try_tasks(scenario: Scenario, cluster: Cluster, secret: str) -> None:
     """Run each task `ATTEMPTS` times. Its transactions commit, as a later one may need their rows.
 
     Raises:
         UsageError: The locustfile has a fault; the message names its file and line.
         LoadgenError: Locust could not run the tasks.
     """
-    with tempfile.TemporaryDirectory(prefix="quorumeter-rehearsal-") as name:
+    with tempfile.TemporaryDirectory(prefix="quorumeter-task-check-") as name:
         folder = Path(name)
         outcome_path, log_path = folder / "outcome.txt", folder / LOG_FILE_NAME
         locust_run = LocustRun(
@@ -42,7 +42,7 @@ def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
             engine=scenario.engine.driver,
         )
         variables = locust_environment(folder) | secret_variables(scenario, secret)
-        variables[REHEARSAL_VARIABLE] = str(outcome_path)
+        variables[TASK_CHECK_VARIABLE] = str(outcome_path)
         locust = processes.spawn(command_line(locust_run), variables, log_path)
         running = LocustProcesses(locust)
         try:

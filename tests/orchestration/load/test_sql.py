@@ -22,7 +22,7 @@ from orchestration.load.drivers.postgres_sql import number_placeholders
 from orchestration.load.drivers.sql import session_opener
 from orchestration.system.network import free_ports
 from orchestration.system.polling import wait_until
-from orchestration.workload.sql import rehearse
+from orchestration.workload.sql import try_tasks
 from tests.orchestration.clusters import cluster_of
 
 SECRET = "not-to-be-seen"
@@ -94,7 +94,7 @@ class Database:
         assert process.returncode == 0, self.log
         return read_trial(self.folder, processes)
 
-    def rehearse(self, path):
+    def try_tasks(self, path):
         custom = CustomWorkload(kind="sql", path=str(path))
         load = {"trials": 1, "warmup_s": 0.0, "duration_s": 1.0, "rate_per_s": 1.0, "seed": 1}
         scenario = Scenario(
@@ -106,7 +106,7 @@ class Database:
             total_requests=None,
             **load,
         )
-        rehearse(scenario, self.cluster, SECRET)
+        try_tasks(scenario, self.cluster, SECRET)
 
 
 @pytest.fixture(scope="module")
@@ -325,7 +325,7 @@ def test_an_exception_of_a_task_ends_the_run(database):
     ],
     indirect=["database"],
 )
-def test_the_rehearsal_names_the_line_of_an_error_in_a_rare_task(database, statement, message):
+def test_the_task_check_names_the_line_of_an_error_in_a_rare_task(database, statement, message):
     path = database.locustfile(f"""
         class Shop(SqlUser):
             @task(1000)
@@ -338,7 +338,7 @@ def test_the_rehearsal_names_the_line_of_an_error_in_a_rare_task(database, state
     """)
 
     with pytest.raises(UsageError, match=message):
-        database.rehearse(path)
+        database.try_tasks(path)
 
 
 @ALL_DATABASES

@@ -104,7 +104,7 @@ def history_rows(cluster):
 
 
 def test_every_commit_is_recorded_and_nothing_is_truncated(cluster, run_trial, tmp_path):
-    pgbench.rehearse(scenario_of("tpcb-like"), cluster, SECRET)
+    pgbench.try_scripts(scenario_of("tpcb-like"), cluster, SECRET)
     before, rows, commands = history_rows(cluster), [], []
     result = run_trial(
         scenario_of("tpcb-like", users=4, processes=2, duration_s=1.4),
@@ -183,7 +183,7 @@ def test_aborted_client_ends_the_trial_with_the_message_and_line(run_trial, scri
 def test_error_has_its_own_line_or_none(cluster, script, before, line):
     path = script(f"{before}SELECT\n  nope;\nSELECT\n  1;\n")
     with pytest.raises(UsageError, match=re.escape(f"{path}{line}: ")):
-        pgbench.rehearse(scenario_of(path), cluster, SECRET)
+        pgbench.try_scripts(scenario_of(path), cluster, SECRET)
 
 
 def test_trials_with_one_seed_insert_different_keys(cluster, run_trial, script):
@@ -193,12 +193,12 @@ def test_trials_with_one_seed_insert_different_keys(cluster, run_trial, script):
     assert cluster._ask(cluster.leader_url, "SELECT count(*) FROM tickets")[0][0] == recorded
 
 
-def test_rehearsal_finds_keys_that_repeat_in_each_trial(cluster, script):
+def test_check_of_scripts_finds_keys_that_repeat_in_each_trial(cluster, script):
     cluster.run_script(script("CREATE TABLE seats (id serial PRIMARY KEY);"))
-    pgbench.rehearse(scenario_of(script("INSERT INTO seats DEFAULT VALUES;")), cluster, SECRET)
+    pgbench.try_scripts(scenario_of(script("INSERT INTO seats DEFAULT VALUES;")), cluster, SECRET)
     path = script("\\set id :id + 1\nINSERT INTO seats VALUES (:id);")
     with pytest.raises(UsageError, match=r"(?s)duplicate key.*sequence"):
-        pgbench.rehearse(scenario_of(path, options="-D id=100"), cluster, SECRET)
+        pgbench.try_scripts(scenario_of(path, options="-D id=100"), cluster, SECRET)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -210,7 +210,7 @@ def test_scripts_may_have_any_unicode_encoding(cluster, run_trial, tmp_path, enc
     assert not [*tmp_path.glob("trial/*.sql")]
     path.write_text("SELECT 1;\r\nSELEC 1;\r\n", encoding=encoding)
     with pytest.raises(UsageError, match=re.escape(f"{path}:2: ")):
-        pgbench.rehearse(scenario_of(path), cluster, SECRET)
+        pgbench.try_scripts(scenario_of(path), cluster, SECRET)
     path.write_text("SELECT 1;\r\n\\nonsense\r\n", encoding=encoding)
     with pytest.raises(UsageError, match=re.escape(f"{path}:2: ")):
         pgbench.check(scenario_of(path))
@@ -222,7 +222,7 @@ def test_another_encoding_is_named_unless_the_script_declares_it(cluster, tmp_pa
     with pytest.raises(UsageError, match="Save it as UTF-8"):
         cluster.run_script(path)
     with pytest.raises(UsageError, match="Save it as UTF-8"):
-        pgbench.rehearse(scenario_of(path), cluster, SECRET)
+        pgbench.try_scripts(scenario_of(path), cluster, SECRET)
     path.write_text("SET client_encoding = WIN1252;\nSELECT 'é';", encoding="cp1252")
     cluster.run_script(path)
 
@@ -274,12 +274,12 @@ def test_logs_are_limited(run_trial, monkeypatch):
         ("\\if 0\nSELEC 1;\n\\else\n  SELEC 1;\n\\endif\n", 4, "syntax error"),
     ],
 )
-def test_rehearsal_names_the_file_and_line(cluster, script, text, line, message):
+def test_check_of_scripts_names_the_file_and_line(cluster, script, text, line, message):
     path = script(text)
     with pytest.raises(
         UsageError, match=f"{re.escape(str(path))}:{line}: .*{message}(?s:.*)database postgres"
     ):
-        pgbench.rehearse(scenario_of("select-only", path), cluster, SECRET)
+        pgbench.try_scripts(scenario_of("select-only", path), cluster, SECRET)
 
 
 def test_script_without_the_standard_tables_is_told_of_scale(cluster, script):
@@ -288,9 +288,9 @@ def test_script_without_the_standard_tables_is_told_of_scale(cluster, script):
     bare = cluster_of("postgres", url=url, secret=SECRET)
     path = script("UPDATE pgbench_tellers SET tbalance = 1;")
     with pytest.raises(UsageError, match=r"Pass --scale 1 "):
-        pgbench.rehearse(scenario_of(path), bare, SECRET)
+        pgbench.try_scripts(scenario_of(path), bare, SECRET)
     pgbench.create_tables(scenario_of(path, scale=1), bare, SECRET)
-    pgbench.rehearse(scenario_of(path, scale=1), bare, SECRET)
+    pgbench.try_scripts(scenario_of(path, scale=1), bare, SECRET)
 
 
 def test_script_reaches_the_schema_of_the_address(cluster, script):
@@ -298,7 +298,7 @@ def test_script_reaches_the_schema_of_the_address(cluster, script):
     cluster._ask(cluster.leader_url, "; ".join(["CREATE SCHEMA tenant", *tables]))
     url = parse_target(f"jdbc:{cluster.leader_url}?currentSchema=tenant", "--attach")
     scenario = scenario_of(script("INSERT INTO visits VALUES (1);"), url=url)
-    pgbench.rehearse(scenario, cluster_of("postgres", url=url, secret=SECRET), SECRET)
+    pgbench.try_scripts(scenario, cluster_of("postgres", url=url, secret=SECRET), SECRET)
     counts = "SELECT (SELECT count(*) FROM public.visits), (SELECT count(*) FROM tenant.visits)"
     assert cluster._ask(cluster.leader_url, counts) == [(0, 2)]
 
@@ -310,12 +310,12 @@ def test_existing_cluster_gets_no_tables_but_a_command(cluster, program, monkeyp
     existing = cluster_of("postgres", url=url, secret=SECRET)
     pgbench.create_tables(scenario, existing, SECRET)
     with pytest.raises(UsageError, match="pgbench_branches") as raised:
-        pgbench.rehearse(scenario, existing, SECRET)
+        pgbench.try_scripts(scenario, existing, SECRET)
     name, *arguments = shlex.split(str(raised.value).partition("create them with:\n")[2])
     assert name == "pgbench"
     monkeypatch.setenv("PGPASSWORD", SECRET)
     subprocess.run([program, *arguments], check=True, capture_output=True)
-    pgbench.rehearse(scenario, existing, SECRET)
+    pgbench.try_scripts(scenario, existing, SECRET)
 
 
 @pytest.mark.usefixtures("program")
