@@ -28,11 +28,12 @@ class Check(NamedTuple):
 
 _CONTAINERS: Final = "Dockerfile docker compose base-image.sh drill-job.yaml"
 _DEPENDENCIES: Final = "pyproject.toml requirements/"
-_ENGINES: Final = "engines/base engines/interface tests/orchestration/engines/test_"
+_ENGINES: Final = "engines/base engines/interface system/polling tests/orchestration/engines/test_"
 _MEMO: Final = "decide/advise runbook tests/journeys"
 _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_status tests/members"
 _STATISTICS: Final = "analysis/percentiles analysis/changes results/pooled results/simulations"
 _TRIALS: Final = "load/measuring latency/trials orchestration/workload results/keeping_up"
+_REPORTS: Final = "orchestration/report report.py chart results/blocks results/marks"
 _POOLS: Final = "tests/pools pools.md"
 _REHEARSAL: Final = "rehears pooled_app base/dump"
 CHECKS: Final = (
@@ -42,7 +43,7 @@ CHECKS: Final = (
     Check("power", 3, "kv_app/storage campaigns/power"),
     Check("oldest_packages", 3, "pyproject.toml"),
     Check("pip_fallback", 2, f"{_DEPENDENCIES} noxfile.py"),
-    Check("browser_audits", 3, "orchestration/report report.py docs/site tests/browser"),
+    Check("browser_audits", 3, f"{_REPORTS} docs/site tests/browser"),
     Check("browser:test_long_sequence", 12, "cluster/web shared_load web_form form.js one_load"),
     Check("properties", 6, f"{_DEPENDENCIES} tests/conftest.py"),
     Check("newest_python_full", 8, f"{_DEPENDENCIES} tests/conftest.py orchestration/system"),
@@ -54,7 +55,7 @@ CHECKS: Final = (
     Check("bench", 4, "tests/bench"),
     Check("verdicts", 4, "failover/chaos histories/ campaigns/verdicts campaigns/mutations"),
     Check("interruptions", 2, "base/cleanup attached.py campaigns/interruptions"),
-    Check("wine", 3, "orchestration/system orchestration/runs shell.py tests/platforms"),
+    Check("wine", 3, "orchestration/system /runs/ /records/ shell.py tests/platforms"),
     Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
     Check("extended:examples", 3, "shop plugin engines/interface saturate decide/advise"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
