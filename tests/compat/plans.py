@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 from contextlib import ExitStack, redirect_stdout
+from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import resolve_name
 from types import SimpleNamespace
@@ -37,16 +38,17 @@ IGNORED = {
     *("path", "scripts", "digest", "init", "init_digest", "app", "app_folder", "reader_url"),
 }
 # A plan must not depend on which programs are installed, or on which ports are free.
-CHECKS_OF_THIS_MACHINE = (
-    "commands.engines.availability",
-    "commands.chaos.command.availability",
-    "commands.cluster.up.availability",
-    "commands.web.target.availability",
-    "commands.web.command._free_port",
-    "runner.lifecycle.find_programs",
-    "engines.kv.find_spec",
-    "trials.pgbench.check",
-)
+# Each has today's name, and that in the baseline.
+CHECKS_OF_THIS_MACHINE = {
+    "decide.compare_engines.availability": "commands.engines.availability",
+    "failover.chaos.command.availability": "commands.chaos.command.availability",
+    "cluster.up.availability": "commands.cluster.up.availability",
+    "cluster.web.target.availability": "commands.web.target.availability",
+    "cluster.web.command._free_port": "commands.web.command._free_port",
+    "runner.lifecycle.find_programs": "runner.lifecycle.find_programs",
+    "engines.kv.find_spec": "engines.kv.find_spec",
+    "workload.pgbench.check": "trials.pgbench.check",
+}
 # As the last locustfile, it sees the options after the tool's own listener has changed them.
 PRINT_LOAD = """
 import dataclasses, json, os
@@ -96,8 +98,10 @@ def plan_of(command):
 
 def run(words, exit_code=0):
     main = resolve_name("orchestration.cli.main.run")
+    is_baseline = find_spec("orchestration.latency") is None
+    checks = CHECKS_OF_THIS_MACHINE.values() if is_baseline else CHECKS_OF_THIS_MACHINE.keys()
     with ExitStack() as patches, redirect_stdout(io.StringIO()) as printed:
-        for name in CHECKS_OF_THIS_MACHINE:
+        for name in checks:
             patches.enter_context(
                 patch(f"orchestration.{name}", lambda *_: SimpleNamespace(why_not=""))
             )

@@ -16,6 +16,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from contextlib import contextmanager
 from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
@@ -25,7 +26,6 @@ from orchestration.analysis.links import same_links
 from orchestration.engines.interface.context import ClusterContext
 from orchestration.engines.interface.spec import ClusterSpec
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.system.polling import wait_until
 
 PASSWORD = "example"
 TWO_STANDBYS = "--engine postgres --followers 2 --delay 1:3 --ack fsync --k 0,1"
@@ -62,7 +62,10 @@ def record_stopped_sweep():
             path.read_text().count("\n") for path in Path("stopped").glob("*/*/trials.jsonl")
         )
 
-    wait_until(lambda: trials_done() == 2, "two trials have not finished", 120)
+    # The releases have their own polling functions in different modules.
+    while trials_done() < 2:
+        assert sweep.poll() is None, "The sweep ended before its second trial."
+        time.sleep(0.02)
     sweep.send_signal(signal.SIGINT)
     sweep.wait()
 

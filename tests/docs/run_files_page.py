@@ -2,7 +2,7 @@
 
 The page names the type of each table, below the table's own heading:
 
-    <!-- Fields of runs.records.TrialRow, without engine_settings samples_beyond -->
+    <!-- Fields of latency.records.run.TrialRow, without engine_settings samples_beyond -->
     <!-- End of fields -->
 
 The meanings are the ``Attributes:`` of the type's docstring, and of those of its bases.

@@ -30,9 +30,10 @@ def test_load_side_may_import_nothing_else_of_the_orchestrator(folder):
     assert "kv_app" in banned_in(folder)
 
 
-def test_orchestrator_may_import_only_the_contract_of_the_load_side():
-    """The contract between the two processes is plain Python; everything else imports gevent."""
-    others = modules_of("orchestration/load") - {"orchestration.load.contract"}
+def test_orchestrator_may_import_only_the_shared_folders_of_the_load_side():
+    """What the two processes share is plain Python; everything else imports gevent."""
+    shared = {"orchestration.load.connections", "orchestration.load.contract"}
+    others = modules_of("orchestration/load") - shared
     assert others <= banned_in("orchestration")
     assert {"locust", "gevent", "locustfiles", "kv_app"} <= banned_in("orchestration")
 
