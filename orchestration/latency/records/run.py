@@ -6,7 +6,7 @@ Unknown fields are ignored, so that an older version can make the report of a ne
 import codecs
 import csv
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from copy import replace
 from functools import cached_property
 from itertools import islice
@@ -30,10 +30,11 @@ from orchestration.latency.records.reasons import Code, Reason, Value
 from orchestration.load.contract.behavior import Behavior, Mix
 from orchestration.load.contract.first_failures import FirstFailure
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
+from orchestration.load.contract.request_names import without_ids
 from orchestration.load.contract.tasks import Tasks
 from orchestration.runs.folder import LOCUST_PAGE, SCHEMA, SET_ASIDE_FILE, trials_path
 from orchestration.runs.manifest import read_manifest
-from orchestration.runs.migration.records import migrate_trial
+from orchestration.runs.migration.records import grouping_of, migrate_trial
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.truncation import find_truncated
 from orchestration.text import exact
@@ -506,6 +507,8 @@ class Run(msgspec.Struct, frozen=True):
     """The paths of Locust's own reports, relative to the run's folder."""
     truncated: list[str] = []
     """The files that have lost records, which makes the run inconclusive."""
+    grouped: Callable[[str], str] = without_ids
+    """Returns a request's name as it appears in the run's survey and in its trials' behavior."""
 
     def __post_init__(self) -> None:
         if self.manifest.settings.is_quick:
@@ -590,7 +593,7 @@ def read_run(run_dir: Path) -> Run:
     truncated = find_truncated(
         run_dir, values, lambda: _lacking_records(run, run_dir, has_workers=has_workers)
     )
-    return replace(run, truncated=truncated)
+    return replace(run, truncated=truncated, grouped=grouping_of(values))
 
 
 def _lacking_records(run: Run, run_dir: Path, *, has_workers: bool) -> Iterator[str]:

@@ -15,7 +15,6 @@ from orchestration.latency.results.waiting import Doubt
 from orchestration.latency.trials.evidence import has_many_errors
 from orchestration.load.contract.behavior import merged_mix, merged_runs
 from orchestration.load.contract.first_failures import BACKGROUND
-from orchestration.load.contract.request_names import without_ids
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.load.contract.tasks import merged_tasks
 from orchestration.report.document import Block, Caution, Passage, Section
@@ -136,13 +135,12 @@ def _unmeasured_failures(run: Run) -> Iterator[Caution]:
 
 
 def _unmeasured_requests(run: Run) -> Iterator[Caution]:
-    measured = {without_ids(name) for row in run.rows for name in row.operations}
+    measured = {run.grouped(name) for row in run.rows for name in row.operations}
     if not measured or OTHER_REQUESTS in measured:  # that pool can have any request
         return
     behaviors = [row.behavior for row in (*run.rows, *run.set_aside) if row.behavior]
-    sent = [name for behavior in behaviors for name in behavior.names]
-    sent.extend(merged_runs(merged_mix(run.manifest.survey or []).values()).requests)
-    seen = {without_ids(name) for name in sent}
+    seen = {name for behavior in behaviors for name in behavior.names}
+    seen.update(merged_runs(merged_mix(run.manifest.survey or []).values()).requests)
     if names := sorted(seen - measured - {OTHER_REQUESTS}):
         short = short_names(seen | measured, NAME_CHARACTERS)
         shown = [code(short[name]) for name in names[:MOST_UNMEASURED]]

@@ -3,10 +3,12 @@
 Each function returns anything that is not a record unchanged, for its reader to refuse.
 """
 
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -14,9 +16,13 @@ from orchestration.analysis.links import leaders_zone
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.registry import DEFAULT_ENGINE
 from orchestration.engines.interface.spec import ClusterSpec
+from orchestration.load.contract.request_names import without_ids
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.migration import is_current, reasons
 from orchestration.runs.migration.manifests import with_client_setting
+
+# Up to version 0.9.0, an ID was a number, or a long word with a digit.
+_FIRST_ID: Final = re.compile(r"(?<=[/=])(?:\d+|(?=[\w-]*\d)[\w-]{8,})(?![\w-])")
 
 
 def file_of_trials(current: Path) -> Path:
@@ -37,6 +43,14 @@ def migrate_trial(stored: Any, manifest: Mapping[str, Any]) -> Any:
     if sentence and isinstance(sentence, str) and not trial.get("reason_code"):
         trial["reason_code"], trial["reason_values"] = reasons.translate(sentence)
     return trial
+
+
+def grouping_of(manifest: Mapping[str, Any]) -> Callable[[str], str]:
+    """Return the rule by which a run has replaced the IDs in the names that its tasks sent.
+
+    Those names cannot be migrated, because their IDs are gone.
+    """
+    return without_ids if is_current(manifest) else partial(_FIRST_ID.sub, "*")
 
 
 def migrate_fault(stored: Any, manifest: Mapping[str, Any]) -> Any:

@@ -1,12 +1,17 @@
 """What a run noticed about the user's application reaches its report and the memo."""
 
 import json
-import re
 
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.latency.records.run import read_run
+from orchestration.latency.sweep import report
+from orchestration.latency.sweep.results import summarise
 from orchestration.load.contract.results import OTHER_REQUESTS
+from orchestration.runs.folder import to_json
+from orchestration.runs.manifest import read_manifest
+from orchestration.runs.migration import FORMAT
 from tests.orchestration.decide.advise.folders import Reports
 from tests.orchestration.decide.advise.sweeps import BACKLOG, scheduled
 from tests.orchestration.latency.saturate.documents import document_of
@@ -91,10 +96,21 @@ def test_requests_that_were_turned_away_are_not_called_a_backlog(tmp_path, capsy
 
 
 @pytest.mark.parametrize(
-    ("sent", "unmeasured"),
-    [("GET /*", ""), ("GET /item-4", ""), ("GET /bills/*.pdf", ""), ("GET /cart", "GET /cart")],
+    ("stored_format", "groups"),
+    [
+        (FORMAT, ["/checkout2", "/*", "/api/*/users", "/bills/*.pdf"]),
+        (None, ["/*", "/step-1", "/api/*.0/users", "/bills/*.pdf"]),  # up to version 0.9.0
+    ],
 )
-def test_request_is_measured_if_one_with_another_id_is(tmp_path, sent, unmeasured):
-    requests = {"GET /item-3": Request(1), "GET /bills/7.pdf": Request(1)}
-    *_, document = reported(tmp_path, simulated_custom.sweep(requests, behavior={"names": [sent]}))
-    assert "".join(re.findall(r"The users sent `(.*?)`", warnings_in(document))) == unmeasured
+def test_only_a_request_that_was_never_measured_is_named(tmp_path, stored_format, groups):
+    paths = ["/checkout2", "/step-1", "/api/1.0/users", "/bills/7.pdf"]
+    requests = {f"GET {path}": Request(1) for path in paths}
+    sent = [f"GET {group}" for group in (*groups, "/cart")]
+    rows = simulated_custom.sweep(requests, behavior={"names": sent})
+    folder = simulated_custom.write_run(tmp_path, rows)
+    (folder / "manifest.json").write_bytes(
+        to_json(read_manifest(folder) | {"format": stored_format})
+    )
+    stored = read_run(folder)
+    document = report.document(stored, summarise(stored))
+    assert "The users sent `GET /cart`, but never" in warnings_in(document)

@@ -1,8 +1,6 @@
 """Which parts of a request's name are IDs."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from orchestration.load.contract.request_names import without_ids
 
@@ -25,9 +23,3 @@ def test_id_is_replaced(name, grouped):
 @pytest.mark.parametrize("name", ["GET /v2/users", "POST /checkout2", "GET /a.mp3", "step 12"])
 def test_page_of_its_own_keeps_its_name(name):
     assert without_ids(name) == name
-
-
-@given(st.text("ab12/-.?=&*", max_size=20))
-def test_grouped_name_stays_as_it_is(name):
-    """A report groups names again that a load process has already grouped."""
-    assert without_ids(without_ids(name)) == without_ids(name)
