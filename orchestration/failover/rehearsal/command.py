@@ -10,6 +10,7 @@ from typing import Final, cast
 import msgspec
 from rich.console import Console
 
+from orchestration.config.fault_names import shown_name
 from orchestration.config.limits import format_duration
 from orchestration.config.rehearsal import FAILOVERS, WRITE_QUANTITIES, Fault, cluster_for
 from orchestration.config.scenario import REPORT_S
@@ -90,8 +91,9 @@ def rehearse(
 def _describe(plan: RehearsalPlan, spec: ClusterSpec) -> str:
     engine = find(spec.engine)
     followers = count(spec.followers, engine.follower_noun)
+    names = series(map(shown_name, plan.faults))
     faults = (
-        f"This rehearsal injects {series(plan.faults)} for {exact(plan.fault_s)} s. Each fault "
+        f"This rehearsal injects {names} for {exact(plan.fault_s)} s. Each fault "
         f"gets a new local cluster of {spec.engine} with {followers} and k={plan.k}, and a new "
         f"start of the application, which has {exact(plan.timeout_s)} s to recover."
     )
