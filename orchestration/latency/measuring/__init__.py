@@ -1,1 +1,1 @@
-"""Runs the trials of a sweep or a search: their pilot, their order, their users and progress."""
+"""Runs the trials of a sweep or a search: their pilot, their users and their progress."""

@@ -109,7 +109,7 @@ def _summarize_the_sweep_once():
     """Every example has the same sweep, whose statistics take most of the time of its advice."""
     outcome = outcome_of(templates()[0])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(f"{ADVISE}.selection.outcome_of", lambda _: outcome)
+        patch.setattr(f"{ADVISE}.sources.selection.outcome_of", lambda _: outcome)
         yield
 
 
