@@ -14,17 +14,17 @@ from tests.cluster.nodes import wait_until
 RUN = """
 import json, sys
 from pathlib import Path
-from orchestration.engines.base import faults
+from orchestration.engines.base.faults import injection
 from orchestration.system import processes
 from tests.orchestration.clusters import cluster_of
 engine, folder = sys.argv[1], Path(sys.argv[2])
 cluster = cluster_of(engine, followers=1, log_dir=folder / "nodes", data_dir=folder / "data")
 cluster.start()
 leader, follower = cluster.nodes
-faults.begin("crash", cluster, follower)
+injection.begin("crash", cluster, follower)
 processes.wait_for_exit([follower.process])
 cluster.restart(follower.node_id)
-faults.begin("pause", cluster, leader)
+injection.begin("pause", cluster, leader)
 marks = processes.descendants()
 marks += processes.marks_of(processes.family(processes.find(leader.server)))
 print(json.dumps([str(cluster.home), [(mark.pid, mark.started) for mark in marks]]), flush=True)
