@@ -255,7 +255,7 @@ def test_an_interrupted_sweep_resumes_with_its_schedule(tool, server, write):
     out = tool.home / "out"
     command = ("sweep", "-f", path, "-H", server.url, "--followers=1", "--trials=1", "--out", out)
     with tool.started(*command, "--rate=20", "-t2", "--warmup=0", "--arrivals=constant") as first:
-        wait_rows(out, 1, timeout_s=120)
+        wait_rows(out, 1)
         first.send_signal(signal.SIGINT)
         first.communicate(timeout=60)
     assert len(rows_of(out)) == 1

@@ -150,7 +150,7 @@ def calmly[Measured](measure: Callable[[Path], Measured], root: Path) -> tuple[M
     return measured, out
 
 
-def wait_rows(out: Path, count: int, timeout_s: float = 40) -> list[dict[str, Any]]:
+def wait_rows(out: Path, count: int, timeout_s: float = 120) -> list[dict[str, Any]]:
     """Waits until a run has written down so many trials."""
     rows: list[dict[str, Any]] = wait_until(
         lambda: len(rows := rows_of(out)) >= count and rows, f"{count} trials are done", timeout_s

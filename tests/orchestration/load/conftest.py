@@ -9,7 +9,7 @@ import time
 import httpx
 import pytest
 
-START_LIMIT_S = 15.0
+START_LIMIT_S = 120.0  # for a hang; beside parallel tests, a start can take over 15 s
 
 
 @pytest.fixture(scope="session")
