@@ -6,7 +6,6 @@ Each function returns anything that is not a record unchanged, for its reader to
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,7 +49,11 @@ def grouping_of(manifest: Mapping[str, Any]) -> Callable[[str], str]:
 
     Those names cannot be migrated, because their IDs are gone.
     """
-    return without_ids if is_current(manifest) else partial(_FIRST_ID.sub, "*")
+    return without_ids if is_current(manifest) else _without_first_ids
+
+
+def _without_first_ids(name: str) -> str:
+    return _FIRST_ID.sub("*", name)
 
 
 def migrate_fault(stored: Any, manifest: Mapping[str, Any]) -> Any:
