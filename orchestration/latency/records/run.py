@@ -30,7 +30,7 @@ from orchestration.latency.records.reasons import Code, Reason, Value
 from orchestration.load.contract.behavior import Behavior, Mix
 from orchestration.load.contract.first_failures import FirstFailure
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
-from orchestration.load.contract.request_names import without_ids
+from orchestration.load.contract.request_names import without_certain_ids
 from orchestration.load.contract.tasks import Tasks
 from orchestration.runs.folder import LOCUST_PAGE, SCHEMA, SET_ASIDE_FILE, trials_path
 from orchestration.runs.manifest import read_manifest
@@ -507,7 +507,7 @@ class Run(msgspec.Struct, frozen=True):
     """The paths of Locust's own reports, relative to the run's folder."""
     truncated: list[str] = []
     """The files that have lost records, which makes the run inconclusive."""
-    grouped: Callable[[str], str] = without_ids
+    grouped: Callable[[str], str] = without_certain_ids
     """Returns a request's name as it appears in the run's survey and in its trials' behavior."""
 
     def __post_init__(self) -> None:

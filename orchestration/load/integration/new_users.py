@@ -34,7 +34,7 @@ from orchestration.load.contract.behavior import (
     TaskRuns,
 )
 from orchestration.load.contract.plan import LoadPlan, Share
-from orchestration.load.contract.request_names import without_ids
+from orchestration.load.contract.request_names import without_certain_ids
 from orchestration.load.contract.results import MAX_REQUEST_NAMES, OTHER_REQUESTS
 from orchestration.load.contract.tasks import LOGIN_SILENCE_S, LONGEST_LOGINS_S
 from orchestration.load.measuring.observer import of_calling_user
@@ -309,7 +309,7 @@ class NewUsers:
 
 @lru_cache(maxsize=MAX_COUNTED_NAMES)
 def _grouped_name(name: str) -> str:
-    return without_ids(storable_name(name))
+    return without_certain_ids(storable_name(name))
 
 
 def _weighted(greenlets: Collection[Greenlet]) -> list[Greenlet]:

@@ -15,7 +15,7 @@ from orchestration.analysis.links import leaders_zone
 from orchestration.engines.interface.engine import OWN_RULE
 from orchestration.engines.interface.registry import DEFAULT_ENGINE
 from orchestration.engines.interface.spec import ClusterSpec
-from orchestration.load.contract.request_names import without_ids
+from orchestration.load.contract.request_names import without_certain_ids
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.migration import is_current, reasons
 from orchestration.runs.migration.manifests import with_client_setting
@@ -49,7 +49,7 @@ def grouping_of(manifest: Mapping[str, Any]) -> Callable[[str], str]:
 
     Those names cannot be migrated, because their IDs are gone.
     """
-    return without_ids if is_current(manifest) else _without_first_ids
+    return without_certain_ids if is_current(manifest) else _without_first_ids
 
 
 def _without_first_ids(name: str) -> str:

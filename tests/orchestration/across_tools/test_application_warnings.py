@@ -98,14 +98,14 @@ def test_requests_that_were_turned_away_are_not_called_a_backlog(tmp_path, capsy
 @pytest.mark.parametrize(
     ("stored_format", "groups"),
     [
-        (FORMAT, ["/checkout2", "/*", "/api/*/users", "/bills/*.pdf"]),
+        (FORMAT, ["/checkout2", "/step-1", "/api/*/users", "/bills/*.pdf"]),
         (None, ["/*", "/step-1", "/api/*.0/users", "/bills/*.pdf"]),  # up to version 0.9.0
     ],
 )
 def test_only_a_request_that_was_never_measured_is_named(tmp_path, stored_format, groups):
     paths = ["/checkout2", "/step-1", "/api/1.0/users", "/bills/7.pdf"]
     requests = {f"GET {path}": Request(1) for path in paths}
-    sent = [f"GET {group}" for group in (*groups, "/cart")]
+    sent = [f"GET {group}" for group in (*groups, "/step-2")]
     rows = simulated_custom.sweep(requests, behavior={"names": sent})
     folder = simulated_custom.write_run(tmp_path, rows)
     (folder / "manifest.json").write_bytes(
@@ -113,4 +113,4 @@ def test_only_a_request_that_was_never_measured_is_named(tmp_path, stored_format
     )
     stored = read_run(folder)
     document = report.document(stored, summarise(stored))
-    assert "The users sent `GET /cart`, but never" in warnings_in(document)
+    assert "The users sent `GET /step-2`, but never" in warnings_in(document)
