@@ -3,4 +3,4 @@
 ``docs/store/semantics.md`` describes its guarantees. It knows nothing of benchmarks.
 """
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"

@@ -65,7 +65,7 @@ def test_every_option_in_a_sentence_exists(page):
     valid_options |= load_options() | bench_options() | LOCUSTS_OWN | PGBENCHS_OWN | OTHERS
     named = {code.split()[0].split("=")[0] for code in inline_code_of(page) if code[:2] == "--"}
     if page.name == "upgrading.md":
-        named -= {row[1].split("`")[1] for row in table_after(page, "From 0.9.0") if "`" in row[1]}
+        named -= {row[1].split("`")[1] for row in table_after(page, "Names") if "`" in row[1]}
     assert not named - valid_options
 
 
