@@ -24,9 +24,7 @@ from orchestration.text import series
         "quorumeter up --engine postgres --delay 1:3": (
             "Start a PostgreSQL primary with two standbys."
         ),
-        "quorumeter up --k 2 --port 8000 --data-dir data": (
-            "Start a cluster on fixed ports that stores its data on disk."
-        ),
+        "quorumeter up --k 2 --port 8000": "Start the built-in store on fixed ports.",
     },
     usual=("--k", "--followers", "--delay", "--engine", "--in", "--port", "--data-dir"),
     groups={

@@ -21,10 +21,12 @@ import msgspec
 
 from orchestration.cli.main import run as run_command
 from orchestration.decide.advise.advice_file import AdviceFile
+from orchestration.failover.chaos.results import FAULT_NAMES
 from orchestration.latency.records.run import read_run
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.system.terminal import make_console
+from orchestration.text import count, series
 from tests.docs import application_guide
 from tests.docs.pages import ROOT
 
@@ -137,10 +139,15 @@ def figures():
     """What the README says of the example's memo: the recommendation, and its evidence."""
     advice = msgspec.json.decode((EXAMPLE / "advice" / "advice.json").read_bytes(), type=AdviceFile)
     (option,) = [each for each in advice.options if each.k in advice.chosen.values()]
+    assert not option.outcome.losing
+    faults = series(
+        count(counts.faults, FAULT_NAMES.get(fault, fault))
+        for fault, counts in option.outcome.by_fault.items()
+    )
     return (
         "[This example](reports/example/advice/report.md) is for the built-in store, with one "
         f"follower in the leader's zone. It recommends k={option.k},\n"
-        f"at which none of {option.outcome.faults} failovers lost data."
+        f"at which no data was lost in {faults}."
     )
 
 
