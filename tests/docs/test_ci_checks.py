@@ -9,11 +9,51 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.docs.pages import ROOT, table_after
+from tests.docs.pages import ROOT
 from tests.suites import PARTS
 
 SCRIPT = ROOT / ".ci/choose_checks.py"
-PAGE = ROOT / "docs/testing.md"
+# For each guide, a test of its main command that does not accept an inconclusive run.
+STRICT_TESTS = {
+    "adding-an-engine": "cluster/test_plugin_sweep.py",
+    "application": "cluster/drill/test_rehearsal_guide.py::test_shop_fails_two_faults",
+    "choosing-k": (
+        "cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"
+    ),
+    "ci": "cluster/drill/test_kv.py::test_crash_of_the_background_clusters_leader_is_measured",
+    "clusters": "cluster/test_background.py::test_postgres_is_lent_switched_over_and_watched",
+    "comparing": (
+        "cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"
+    ),
+    "drills": (
+        "cluster/drill/test_application.py::test_checking_pool_fails_only_during_the_outage"
+    ),
+    "estimate": (
+        "orchestration/decide/estimate/test_estimate.py::test_every_k_waits_for_the_links"
+    ),
+    "failovers": "cluster/test_chaos.py::test_writes_that_only_one_zone_has_are_lost_with_it",
+    "histories": (
+        "orchestration/histories/test_judgment.py::test_command_counts_each_fate_of_a_write"
+    ),
+    "installation": "packaging/test_wheel.py::test_sweep_of_postgres",
+    "lagging-replica": (
+        "cluster/test_lagging_replica_guide.py"
+        "::test_two_runs_at_once_leave_the_background_cluster_alone"
+    ),
+    "network": (
+        "orchestration/decide/test_predict.py"
+        "::test_example_of_the_guide_prints_what_the_guide_shows"
+    ),
+    "own-cluster": (
+        "cluster/drill/test_application.py::test_checking_pool_fails_only_during_the_outage"
+    ),
+    "own-workload": (
+        "cluster/test_own_workload.py::test_workers_run_plain_users_against_a_local_cluster"
+    ),
+    "sweeps": ("cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"),
+    "throughput": "cluster/test_guides.py::test_search_raises_the_rate_while_the_slo_is_met",
+    "web-ui": "cluster/test_web.py::test_k_option_sets_the_first_quorum",
+}
 
 
 @pytest.fixture(scope="module")
@@ -97,13 +137,11 @@ def test_unknown_step_is_refused_before_any_runs(require_program, arguments, che
     assert 'there is no step "typo"' in done.stderr
 
 
-def test_fixed_part_runs_each_step_that_the_page_lists():
+def test_fixed_part_runs_each_of_its_steps():
     script = (ROOT / ".ci/run").read_text(encoding="utf-8")
-    listed = sorted(row[0].strip("`") for row in table_after(PAGE, "The fixed part"))
     accepted = re.search(r"fixed_steps=\((.+)\)", script)[1].split()
     words = re.findall(r"\w+", re.search(r"fixed_part\(\) \{([^}]+)", script)[1])
-    assert sorted(accepted) == listed
-    assert sorted(set(words) - {"together", "debian_packages"}) == listed
+    assert set(words) - {"together", "debian_packages"} == set(accepted)
 
 
 def test_each_part_but_the_fixed_one_is_a_long_check(ci):
@@ -122,30 +160,21 @@ def test_change_to_another_engine_is_covered_by_its_part(ci, path, name):
     assert [check for check in names_covering(ci, path) if check.startswith("extended:")] == [name]
 
 
-def fixed_tests_by_guide():
-    return {
-        re.search(r"\(guides/(.+)\)", guide)[1]: re.findall(r"`(tests/[^`]+)`", main + strict)
-        for guide, main, strict in table_after(PAGE, "Guides in the fixed part")
-        if main and strict
-    }
-
-
-def test_each_guide_names_a_test():
-    named = {guide for guide, tests in fixed_tests_by_guide().items() if tests}
-    assert named == {path.name for path in ROOT.glob("docs/guides/*.md")}
+def test_each_guide_has_a_strict_test():
+    assert set(STRICT_TESTS) == {path.stem for path in ROOT.glob("docs/guides/*.md")}
 
 
 @pytest.mark.extended  # it imports the tests of the extended suite
-def test_named_tests_are_in_the_fixed_part():
-    named = sorted({test for tests in fixed_tests_by_guide().values() for test in tests})
+def test_strict_tests_are_in_the_fixed_part():
+    named = sorted({f"tests/{test}" for test in STRICT_TESTS.values()})
     command = [sys.executable, "-m", "pytest", "--collect-only", "--quiet", "--part=fixed", *named]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert [test for test in named if test not in done.stdout] == []
 
 
-def test_page_names_each_folder_that_the_full_suite_omits(pytestconfig):
+def test_session_runs_each_folder_that_the_full_suite_omits(pytestconfig):
     folders = {path.relative_to(ROOT).parts[1] for path in ROOT.glob("tests/*/**/test_*.py")}
     omitted = {f"tests/{name}" for name in folders} - set(pytestconfig.getini("testpaths"))
-    rows = table_after(PAGE, "Directories with their own sessions")
-    assert {folder.strip("`") for folder, _ in rows} == omitted
+    sessions = (ROOT / "noxfile.py").read_text(encoding="utf-8")
+    assert [folder for folder in omitted if f'"{folder}"' not in sessions] == []
