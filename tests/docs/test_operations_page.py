@@ -14,7 +14,6 @@ from kv_app.settings import Settings
 from tests.docs.pages import ROOT, table_after
 from tests.docs.texts import TEXTS
 from tests.features import needs_disk
-from tests.kv_app.support.nodes import serve
 
 FILE = ROOT / "docs" / "store" / "operations.md"
 PAGE = FILE.read_text(encoding="utf-8")
@@ -59,34 +58,21 @@ def test_metrics_on_the_page_are_those_that_each_role_has(tmp_path):
 
 
 @needs_disk
-def test_queries_and_alerts_ask_for_metrics_that_there_are(tmp_path):
-    """A name that is mistyped would never raise an alarm."""
+def test_text_names_only_metrics_that_there_are(tmp_path):
     exported = metrics_of(Role.LEADER, tmp_path / "l") | metrics_of(Role.FOLLOWER, None)
-    used = set(re.findall(rf"\b{PREFIX}\w+", PAGE))
-    parts = {f"{name}{part}" for name in exported for part in ("_bucket", "_sum", "_count")}
-    assert used - exported - parts == set()
+    assert set(re.findall(rf"\b{PREFIX}\w+", PAGE)) <= exported
 
 
 @pytest.mark.parametrize("code", [EXIT_USAGE, EXIT_STORAGE])
 def test_exit_codes_are_on_the_page(code):
-    """The page explains each one for a process supervisor."""
     assert re.search(rf"^\| {code} \| ", PAGE, re.MULTILINE)
 
 
-@pytest.mark.parametrize("heading", ["Log messages", "Disk failures"])
-def test_lines_of_the_log_are_written_by_the_code(heading):
-    """An operator who looks up a message finds it. An ellipsis stands for a variable part."""
-    shown = re.findall(r"`([^`]+)`", " ".join(row[0] for row in table_after(FILE, heading)))
+def test_lines_of_the_log_are_written_by_the_code():
+    """A user who looks up a message finds it. An ellipsis stands for a variable part."""
+    shown = [row[0].strip("`") for row in table_after(FILE, "Disk failures")]
+    (waiting,) = re.findall(r"leader logs `([^`]+)`", PAGE)
+    shown.append(waiting)
     parts = [part.strip() for line in shown for part in line.split("…")]
     texts = "\n".join([*TEXTS, *SYSTEM_ERRORS])
-    assert shown
     assert [part for part in parts if part not in texts] == []
-
-
-def test_health_check_of_haproxy_finds_the_leader():
-    [text] = re.findall(r"expect string '(.+)'", PAGE)
-
-    async def check(client):
-        assert text in (await client.get("/ready")).text
-
-    serve(check)

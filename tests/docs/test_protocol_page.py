@@ -2,6 +2,8 @@
 
 import ast
 import re
+import tomllib
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -10,22 +12,23 @@ from tests.docs.pages import ROOT, table_after
 
 PAGE = ROOT / "docs" / "store" / "protocol.md"
 RULES = 32
+CHECKS = tomllib.loads(Path(__file__).with_name("protocol_rules.toml").read_text("utf-8"))
 
 _CODE = re.compile(r"`([^`]+)`")
-_INVARIANT = re.compile(r"\bI\d+\b")
+_RULE = re.compile(r"^\| (\d+) \| (.+) \| (.+) \|$", re.MULTILINE)
 
 
 class Rule(NamedTuple):
-    """A row of the table of rules."""
+    """A row of a table of rules."""
 
     number: str
     text: str
     where: str
-    guarded_by: str
 
 
 def rules():
-    return [Rule(*row) for row in table_after(PAGE, "Rules")]
+    section = PAGE.read_text("utf-8").partition("\n## Rules\n")[2].partition("\n## ")[0]
+    return [Rule(*row) for row in _RULE.findall(section)]
 
 
 def names_in(path):
@@ -76,10 +79,11 @@ def test_rules_name_code_that_there_is():
     assert [line for line in problems if not line.endswith(": None")] == []
 
 
-def test_rules_name_tests_that_there_are():
+def test_each_rule_has_tests_that_there_are():
     """A rule without a test is a hope; a test that was renamed is looked for in vain."""
     test_names = all_tests()
-    named = {rule.number: _CODE.findall(rule.guarded_by) for rule in rules()}
+    named = {number: checks["tests"] for number, checks in CHECKS.items()}
+    assert [*named] == [rule.number for rule in rules()]
     assert [number for number, names in named.items() if not names] == []
     unknown = [
         f"rule {number}: there is no {name}"
@@ -93,7 +97,7 @@ def test_rules_name_tests_that_there_are():
 def test_rules_name_invariants_that_the_page_explains():
     """Those that the search holds a run to."""
     explained = {row[0].split()[0] for row in table_after(PAGE, "Verification")}
-    named = {name for rule in rules() for name in _INVARIANT.findall(rule.guarded_by)}
+    named = {name for checks in CHECKS.values() for name in checks.get("invariants", ())}
     assert named <= explained
 
 
