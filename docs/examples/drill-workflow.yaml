@@ -12,7 +12,13 @@ jobs:
     runs-on: ubuntu-latest  # or another runner that has pipx and can reach the database
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        id: python
+        with: {python-version: "3.15"}
       - run: pipx install "$SOURCE"
+        env:
+          # Otherwise pipx would use the runner's own Python, which can be too old.
+          PIPX_DEFAULT_PYTHON: ${{ steps.python.outputs.python-path }}
       - run: quorumeter drill "$URL" --trigger "$TRIGGER" --expect failover --require "downtime<60s and lost=0" --yes
         env:
           QUORUMETER_PASSWORD: ${{ secrets.DATABASE_PASSWORD }}

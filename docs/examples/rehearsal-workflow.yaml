@@ -13,7 +13,13 @@ jobs:
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        id: python
+        with: {python-version: "3.15"}
       - run: pipx install "$SOURCE"
+        env:
+          # Otherwise pipx would use the runner's own Python, which can be too old.
+          PIPX_DEFAULT_PYTHON: ${{ steps.python.outputs.python-path }}
       - run: python3 -m venv .venv && .venv/bin/pip install -r requirements.txt
       - run: quorumeter rehearse --engine postgres --app "$APP" -f locustfile.py --host "$APP_URL" --require "app_downtime<30s"
       - if: always()

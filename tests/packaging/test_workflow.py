@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import sys
 
 import pytest
 import yaml
@@ -63,7 +64,7 @@ def test_example_publishes_the_summary_of_a_drill(require_server, tmp_path):
     workflow = yaml.safe_load(WORKFLOW.read_bytes())
     user, published = User(tmp_path), tmp_path / "published.md"
     with mariadb_to_drill(tmp_path) as database:
-        values = database | {"SOURCE": GIT_URL}
+        values = database | {"SOURCE": GIT_URL, "PIPX_DEFAULT_PYTHON": sys.executable}
         for step in workflow["jobs"]["drill"]["steps"]:
             if "run" in step:
                 variables = {name: values[name] for name in workflow["env"] | step.get("env", {})}
