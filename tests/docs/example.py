@@ -129,8 +129,17 @@ def draw():
             path.unlink()
     memo = EXAMPLE / "advice" / "report.html"  # it links to the list of runs, which is left out
     memo.write_text(re.sub(' · <a id="index".*?</a>', "", memo.read_text("utf-8")), "utf-8")
+    draw_shop_chart()
     for page, with_part in PARTS.items():
         page.write_text(with_part(page.read_text("utf-8")), "utf-8")
+
+
+def draw_shop_chart():
+    """Draw the chart of the application's guide from the sweep on which its memo rests."""
+    with application_guide.in_shop():
+        (sweep,) = Path("reports/shop").resolve().iterdir()
+        quorumeter("report", sweep)
+        shutil.copyfile(sweep / "added_latency.png", GUIDES / "shop_latency.png")
 
 
 def figures():

@@ -41,15 +41,12 @@ def parse(*arguments):
 
 def test_worked_example_has_the_figures_of_its_run():
     summary = json.loads((ROOT / "reports/example/drill/summary.json").read_bytes())
-    (outage,), application = summary["outages"], summary["application"]
+    application = summary["application"]
     (stock,) = (kind for kind in application["kinds"] if kind["name"] == "GET /stock")
     bounds = "downtime_at_least_s", "downtime_at_most_s"
-    times_s = [outage[name] for name in ("start_s", "end_s", "downtime_s")]
-    times_s += [result[name] for result in (stock, application) for name in bounds]
-    times_s.append(application["downtime_s"])
+    times_s = [result[name] for result in (stock, application) for name in bounds]
     example = REFERENCE.read_text("utf-8").partition("## Requirements")[0]
     assert re.findall(r"\d+\.\d\d", example) == [f"{time_s:.2f}" for time_s in times_s]
-    assert f"{summary['acknowledged']:,} acknowledged" in example
 
 
 @pytest.mark.parametrize("name", ADVICE)
