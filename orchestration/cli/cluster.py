@@ -46,7 +46,7 @@ from orchestration.text import series
                 type=options.FOLDER,
                 metavar="DIR",
                 help="For kv only: store the data in DIR, in one subfolder per node, where it "
-                "remains after `quorumeter down`. Implies --ack fsync.",
+                "remains after `quorumeter down`. Implies --ack fsync, and needs Python 3.14.",
             ),
             options.json,
         ),
@@ -214,7 +214,9 @@ def estimate(url: str, **chosen: Any) -> int:
     needs the pg_monitor role. URL can be any libpq address, such as a list of hosts or
     service=NAME. The result is saved for `quorumeter advise`.
 
-    The command exits with code 2 if commits are blocked, or if there were too few to measure.
+    The command exits with code 99 if a write quorum is configured but commits do not wait for it.
+    It exits with 2 if commits are blocked, if there were too few to measure, or if a listed standby
+    is not connected.
     """
     from orchestration.decide.estimate import command as estimate_command
 

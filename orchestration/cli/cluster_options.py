@@ -81,7 +81,7 @@ def cluster_group(
             help="When followers acknowledge a write: memory (on receipt) or fsync (once it is on "
             "disk). postgres also has apply, valkey has waitaof, and mongodb has majority. "
             "PostgreSQL's names work too: remote_write (memory), on (fsync) and remote_apply "
-            "(apply). "
+            "(apply). On kv, fsync needs Python 3.14. "
             f"Default: fsync for {_FSYNC_ENGINES}, and memory for other engines.",
         ),
         Option(
