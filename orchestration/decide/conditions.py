@@ -16,6 +16,7 @@ import msgspec
 
 from orchestration.analysis.links import Link, leaders_zone, same_links
 from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.fault_names import shown_name
 from orchestration.config.limits import format_quorums
 from orchestration.engines.interface.cluster_fields import clusters_of
 from orchestration.engines.interface.identity import Identity, Relation, identify
@@ -311,7 +312,7 @@ def of_rehearsal(manifest: RehearsalManifest) -> RunConditions:
     return RunConditions(
         quorums=str(plan.k),
         write_rate=exact(plan.rate_per_s),
-        faults=series(sorted(plan.faults)),
+        faults=series(sorted(map(shown_name, plan.faults))),
         fault_s=exact(plan.fault_s),
         timeout_s=exact(plan.timeout_s),
         settle_s=exact(plan.settle_s),

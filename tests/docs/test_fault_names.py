@@ -58,9 +58,6 @@ def test_manual_has_other_names_only_in_their_section(path):
     text = path.read_text("utf-8")
     if path == PAGE:
         text = re.sub(rf"(?s)## {HEADING}\n.*?\n## ", "", text)
-    if name_of(path) == "docs/guides/application.md":
-        # These blocks quote the reports of stored rehearsals.
-        text = re.sub(r"(?s)```text\n.*?```", "", text)
     assert not AS_FAULT.findall(text)
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from orchestration.config.fault_names import shown_name
 from orchestration.config.rehearsal import MEANINGS, Fault
 from orchestration.decide.compare.drill_results import Margin, Verdict
 from orchestration.decide.compare.drills import DEFAULT_MARGIN_PERCENT, TONES, names_of
@@ -39,6 +40,11 @@ class FaultComparison(msgspec.Struct, frozen=True, kw_only=True):
     base: Outcome
     new: Outcome
     verdict: Verdict
+
+    @property
+    def name(self) -> str:
+        """The fault's name in text for users."""
+        return shown_name(self.fault)
 
 
 class RehearsalComparison(msgspec.Struct, frozen=True, kw_only=True):
@@ -108,7 +114,7 @@ def compare(
         table=Table(
             look="words",
             columns=[
-                words("fault", [fault.fault for fault in faults], is_key=True),
+                words("fault", [fault.name for fault in faults], is_key=True),
                 words("down in BASE", [_text(before) for before, _ in pairs]),
                 words("down in NEW", [_text(after) for _, after in pairs]),
                 words("verdict", [fault.verdict for fault in faults], tones=TONES),
@@ -217,20 +223,20 @@ def _headline(faults: list[FaultComparison], new: RehearsalSummary) -> str:
     parts = [
         f"{opening} {series(names)}."
         for verdict, opening in openings.items()
-        if (names := [fault.fault for fault in faults if fault.verdict == verdict])
+        if (names := [fault.name for fault in faults if fault.verdict == verdict])
     ]
     if not parts:
         parts.append("NEW is no worse than BASE in any fault.")
-    if failed := [fault.fault for fault in new.faults if fault.has_failed]:
+    if failed := [fault.name for fault in new.faults if fault.has_failed]:
         parts.append(f"In NEW, the application did not recover from {series(failed)}.")
     if wrong := [
-        fault.fault for fault in new.faults if fault.app_wholly_lost or fault.app_duplicates
+        fault.name for fault in new.faults if fault.app_wholly_lost or fault.app_duplicates
     ]:
         parts.append(f"In NEW, the application lost or duplicated writes in {series(wrong)}.")
-    if partly := [fault.fault for fault in new.faults if fault.app_partly_stored]:
+    if partly := [fault.name for fault in new.faults if fault.app_partly_stored]:
         parts.append(f"In NEW, writes were only partly stored in {series(partly)}.")
-    if unprotected := [fault.fault for fault in new.faults if fault.unprotected_writes]:
+    if unprotected := [fault.name for fault in new.faults if fault.unprotected_writes]:
         parts.append(f"In NEW, writes were acknowledged without a quorum in {series(unprotected)}.")
-    if losing := [fault.fault for fault in new.faults if fault.lost]:
+    if losing := [fault.name for fault in new.faults if fault.lost]:
         parts.append(f"In NEW, the database lost writes in {series(losing)}.")
     return " ".join(parts)

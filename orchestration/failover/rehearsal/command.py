@@ -132,7 +132,7 @@ class _Rehearsal:
 
     def run(self, faults: Sequence[Fault]) -> None:
         for number, fault in enumerate(faults, 1):
-            self.say(f"Fault {number} of {len(faults)}: {fault}")
+            self.say(f"Fault {number} of {len(faults)}: {shown_name(fault)}")
             folder = records.folder_of(self.folder.path, fault)
             with self._deploy(cluster_for(fault, self.spec), folder) as deployment:
                 self._measure(fault, deployment, folder)

@@ -65,7 +65,7 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
     )
     caption = [f"Cluster: {version}, local, with {followers} and k={summary.k}.", f"Load: {users}."]
     columns = [
-        words("fault", [fault.fault for fault in faults], is_key=True),
+        words("fault", [fault.name for fault in faults], is_key=True),
         Column("database down", [*map(sentences.database_downtime, faults)]),
         words("application down", [*map(sentences.application_downtime, faults)]),
     ]
@@ -79,7 +79,7 @@ def document(run: RehearsalRun, summary: RehearsalSummary) -> Document:
         warnings=[*_warnings(run, summary), *sentences.explain_ranges(faults)],
         blocks=[*_blocks(run, summary, caption)],
         details=[
-            Terms(heading="Faults", terms={fault.fault: MEANINGS[fault.fault] for fault in faults}),
+            Terms(heading="Faults", terms={fault.name: MEANINGS[fault.fault] for fault in faults}),
             Prose(heading="Method", paragraphs=[_METHOD, _NOT_REHEARSED]),
             _settings(run),
         ],
@@ -111,7 +111,7 @@ def _warnings(run: RehearsalRun, summary: RehearsalSummary) -> Iterator[Caution]
         yield from _findings(run, fault)
         yield from unmet_requirements(fault)
         for warning in _limits(fault, summary.k):
-            doubts[warning].append(fault.fault)
+            doubts[warning].append(fault.name)
     for warning, names in doubts.items():
         yield warning._replace(mark=f"{', '.join(names)}:")
     kinds = [kind for fault in summary.faults if (app := fault.application) for kind in app.kinds]
@@ -147,7 +147,7 @@ def unmet_requirements(fault: FaultResult) -> Iterator[Caution]:
         if fault.drill and test.result != "passed":
             verdict = "was not met" if test.result == "breached" else "could not be decided"
             text = f"{code(test.text)} {verdict} ({_measured(test, fault)})."
-            yield Caution(text, mark=f"{fault.fault}:")
+            yield Caution(text, mark=f"{fault.name}:")
 
 
 def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
@@ -155,14 +155,14 @@ def _findings(run: RehearsalRun, fault: FaultResult) -> Iterator[Caution]:
         yield Caution(
             "This system cannot make a connection go silent.",
             "Run the rehearsal on Linux, or leave this fault out with `--faults`.",
-            f"{fault.fault}:",
+            f"{fault.name}:",
         )
     yield from findings(fault, run.manifest.clusters[0].engine, Path())
 
 
 def findings(fault: FaultResult, engine: str, run_folder: Path) -> Iterator[Caution]:
     """Yield what went wrong in a fault, and how to fix it. The memo repeats this."""
-    mark = f"{fault.fault}:"
+    mark = f"{fault.name}:"
     if fault.lost:
         yield Caution(f"The database lost {fault.lost:,} of the rehearsal's own writes.", mark=mark)
     for writes in fault.writes:
@@ -205,11 +205,11 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, caption: list[str]) ->
         yield _writes_table(summary)
     for fault in summary.faults:
         if fault.drill:
-            title = f"Throughput during the fault {fault.fault}"
+            title = f"Throughput during the fault {fault.name}"
             drill_run = results.drill_of(run, fault.fault)
             yield Chart(
                 name=f"timeline-{fault.fault}",
-                heading=fault.fault,
+                heading=fault.name,
                 shows=title,
                 draw=partial(
                     charts.draw_timeline,
@@ -222,7 +222,7 @@ def _blocks(run: RehearsalRun, summary: RehearsalSummary, caption: list[str]) ->
             )
         if fault.application:
             table = drill_report.request_table(fault.application.kinds)
-            yield replace(table, heading=f"Requests during {fault.fault}")
+            yield replace(table, heading=f"Requests during {fault.name}")
 
 
 def _writes_table(summary: RehearsalSummary) -> Table:
@@ -243,7 +243,7 @@ def _writes_table(summary: RehearsalSummary) -> Table:
         "If few did, a loss can be missed. Retries are tested by dropping the response to a "
         "commit just before a crash.",
         columns=[
-            words("fault", [fault.fault for fault, _ in rows], is_key=True),
+            words("fault", [fault.name for fault, _ in rows], is_key=True),
             words("request", [literal(writes.request) for _, writes in rows]),
             words(
                 "found in", [literal(", ".join(writes.stored_in)) or ABSENT for _, writes in rows]

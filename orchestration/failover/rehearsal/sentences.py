@@ -32,7 +32,7 @@ def headline(faults: Sequence[FaultResult]) -> str:
         sentences.insert(0, wrong_writes)
     for result, problem in (("breached", "was not met"), ("unknown", "could not be decided")):
         names = [
-            fault.fault
+            fault.name
             for fault in faults
             if fault.drill and any(test.result == result for test in fault.requirements)
         ]
@@ -55,7 +55,7 @@ def finding(result: FaultResult) -> str:
 
 def _recovery(faults: Sequence[FaultResult]) -> str:
     total = count(len(faults), "fault")
-    undecided = [fault.fault for fault in faults if fault.is_undecided]
+    undecided = [fault.name for fault in faults if fault.is_undecided]
     if len(undecided) == len(faults):
         return "The rehearsal is inconclusive."
     text = f"The application recovered from {len(faults) - len(undecided)} of {total}."
@@ -195,4 +195,4 @@ def diagnosis(result: FaultResult, seen: Connections, engine: Engine, log: str) 
         case _:
             cause = "No connection stayed on an old server."
             remedy = f"Look for the cause in {code(log)}."
-    return Caution(cause, remedy, f"{result.fault}:")
+    return Caution(cause, remedy, f"{result.name}:")

@@ -6,6 +6,7 @@ import msgspec
 
 from orchestration.analysis.intervals import Result
 from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.fault_names import shown_name
 from orchestration.config.rehearsal import Fault
 from orchestration.failover.drill.summary import ApplicationResult, DrillSummary, RequirementResult
 from orchestration.failover.rehearsal.records import CheckedWrites, Connections
@@ -85,6 +86,11 @@ class FaultResult(msgspec.Struct, frozen=True, kw_only=True):
     diagnosis: Diagnosis | None = None
     requirements: list[RequirementResult] = []
     drill: DrillSummary | None = None
+
+    @property
+    def name(self) -> str:
+        """The fault's name in text for users."""
+        return shown_name(self.fault)
 
     @property
     def has_failed(self) -> bool:

@@ -100,7 +100,7 @@ def warnings(runs: Sequence[RehearsalSummary]) -> Iterator[str]:
         faults_by_text: dict[str, list[str]] = {}
         for result in run.faults:
             if is_failure(result, run.k) or _is_inconclusive(result):
-                faults_by_text.setdefault(_explain(result, run), []).append(result.fault)
+                faults_by_text.setdefault(_explain(result, run), []).append(result.name)
         for text, faults in faults_by_text.items():
             yield f"{literal(run.run)} (k={run.k}), {series(faults)}: {text}"
 

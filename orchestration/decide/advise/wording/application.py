@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 from typing import Final
 
+from orchestration.config.fault_names import shown_name
 from orchestration.config.limits import format_quorums
 from orchestration.decide.advise.choice.next_command import NextRuns
 from orchestration.decide.advise.choice.reasons import Reasons, evidence_in_words
@@ -199,7 +200,7 @@ def _rehearsed(found: FailoverAnswer, results: Sequence[FaultResult]) -> Iterato
         "had no clear result in": found.inconclusive,
         "recovered from": found.recovered,
     }
-    clauses = (f"{verb} {series(faults)}" for verb, faults in outcomes.items() if faults)
+    clauses = (f"{verb} {_in_words(faults)}" for verb, faults in outcomes.items() if faults)
     yield f"In a local rehearsal, it {', and '.join(clauses)}."
     if found.checked_writes:
         yield f"Checked writes: {rehearsals.writes_in_words(results)}."
@@ -209,7 +210,11 @@ def _rehearsed(found: FailoverAnswer, results: Sequence[FaultResult]) -> Iterato
     for caution in rarely_confirmed(kind for app in apps if app for kind in app.kinds):
         yield caution.cause
     if found.not_rehearsed:
-        yield f"Not rehearsed: {series(found.not_rehearsed)}."
+        yield f"Not rehearsed: {_in_words(found.not_rehearsed)}."
+
+
+def _in_words(faults: Sequence[str]) -> str:
+    return series(map(shown_name, faults))
 
 
 def _unused_rehearsals(subject: Subject) -> Iterator[str]:

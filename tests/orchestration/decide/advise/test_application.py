@@ -56,8 +56,8 @@ def test_memo_says_yes_and_nothing_contradicts_it(sweep):
     assert [*memo.results][:3] == QUESTIONS
     assert memo.results["Carries the load"].startswith("Yes, at the sweep's 20 tasks/s")
     assert memo.results["Survives a failover"] == (
-        "Yes. In a local rehearsal, it recovered from crash, read-only, dead-host, one-standby and "
-        "no-quorum. Checked writes: all 240 stored."
+        "Yes. In a local rehearsal, it recovered from crash, read-only, dead-host, silent-follower "
+        "and no-quorum. Checked writes: all 240 stored."
     )
     assert survival(advice).checked_writes == 240
     assert decide(advice).status is not Status.UNTESTED
@@ -73,7 +73,7 @@ def test_memo_says_yes_and_nothing_contradicts_it(sweep):
         ([[NOT_RETRIED, *OTHERS]], "met", "240 found; retries not tested"),
         ([[STORED, *UNCHECKED]], "met", "others not checked"),
         ([OTHERS], "unknown", "Not rehearsed: crash"),
-        ([[STORED]], "unknown", "Not rehearsed: read-only, dead-host, one-standby and no-quorum"),
+        ([[STORED]], "unknown", "Not rehearsed: read-only, dead-host, silent-follower and"),
         ([[UNCLEAR, *OTHERS]], "unknown", "quorumeter rehearse"),
         ([[UNCLEAR], [STORED, *OTHERS]], "unknown", "had no clear result in crash"),
         ([[STUCK, NO_QUORUM]], "missed", "failed in crash, and recovered from no-quorum"),

@@ -1,6 +1,7 @@
 """The results, reports and comparisons of simulated rehearsals."""
 
 import json
+import re
 import shutil
 from copy import replace
 from pathlib import Path
@@ -292,6 +293,18 @@ def test_no_write_can_commit_without_the_only_standby(tmp_path, followers, outco
     manifest = save(tmp_path, {"one-standby": Behavior(1)}) / "manifest.json"
     manifest.write_text(manifest.read_text().replace('"followers": 2', f'"followers": {followers}'))
     assert results.read(tmp_path).faults[0].outcome == outcome
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_text_names_a_fault_as_the_help_does_and_files_keep_its_stored_name(tmp_path, capsys):
+    run(["report", str(save(tmp_path, {"one-standby": STUCK}))])
+    for text in (capsys.readouterr().out, (tmp_path / "report.md").read_text("utf-8")):
+        assert "silent-follower:" in text
+        assert not re.search(r"(?<![/-])one-standby", text)  # a path may have it
+    assert (
+        json.loads((tmp_path / "summary.json").read_bytes())["faults"][0]["fault"] == "one-standby"
+    )
+    assert '.one-standby"' in (tmp_path / "junit.xml").read_text("utf-8")
 
 
 @pytest.mark.parametrize(
