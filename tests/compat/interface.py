@@ -29,8 +29,10 @@ def fields(tree):
     """The files and fields in the reference, which tests/docs compares with the stored types."""
     page = (tree / "docs" / "reference" / "run-files.md").read_text("utf-8")
     for heading, text in _SECTION.findall(page):
+        # A file is the same whichever section lists it, but a field belongs to its heading.
+        owner = "Files" if "\n| File |" in text else heading
         for cell in _FIRST_CELL.findall(text):
-            yield from (f"{heading}: {name}" for name in re.findall(r"`(.+?)`", cell))
+            yield from (f"{owner}: {name}" for name in re.findall(r"`(.+?)`", cell))
 
 
 def imports(tree):

@@ -2,8 +2,12 @@
 
 The page names the type of each table, below the table's own heading:
 
-    <!-- Fields of latency.records.run.TrialRow, without engine_settings samples_beyond -->
+    <!-- Fields of latency.records.run.TrialRow -->
+    | `k`, `block` |
     <!-- End of fields -->
+
+The first column decides which fields are public, so a field that is added to a type stays private
+until someone names it there. The rest of the table is generated.
 
 The meanings are the ``Attributes:`` of the type's docstring, and of those of its bases.
 """
@@ -26,8 +30,8 @@ from tests.docs.pages import ROOT, anchor_of
 PAGE = ROOT / "docs" / "reference" / "run-files.md"
 ON_OTHER_PAGES = {Operation: "[Operation of a history](../guides/histories.md#file-format)"}
 _REGION = re.compile(
-    r"(?P<start><!-- Fields of (?P<type>[\w.]+)(?:, without (?P<without>[\w ]+))? -->\n)"
-    r"(?:(?!<!--).)*(?P<end><!-- End of fields -->)",
+    r"(?P<start><!-- Fields of (?P<type>[\w.]+) -->\n)"
+    r"(?P<table>(?:(?!<!--).)*)(?P<end><!-- End of fields -->)",
     re.DOTALL,
 )
 _PLAIN = {
@@ -113,24 +117,39 @@ def _type(hint, omitted, links):
     return _either(words if omitted is msgspec.NODEFAULT else [*words, "absent"])
 
 
-def table(cls, links, without=()):
-    """Fields share a row if they have the same type and meaning. A base with a table is linked."""
-    fields = _fields_of(cls)
+def listed_names(table_text):
+    """The stored names in the first column."""
+    cells = re.findall(r"(?m)^\|([^|\n]*)", table_text)
+    return {name for cell in cells for name in re.findall(r"`(.+?)`", cell)}
+
+
+def table(cls, links, public):
+    """Return the table of the fields whose stored names are in ``public``.
+
+    Fields share a row if they have the same type and meaning. A base with a table is linked.
+    """
+    fields, constants = _fields_of(cls), dict(_constants(cls))
     meanings = {}
     for each in cls.__mro__:
         meanings |= {name: text for name, text in meanings_of(each).items() if name not in meanings}
-    if unknown := {*meanings, *without} - {*fields}:
+    stored_names = {stored for stored, _ in fields.values()}
+    if unknown := ({*meanings} - {*fields}) | ({*public} - stored_names - {*constants}):
         raise LookupError(f"{cls.__name__} has no fields {sorted(unknown)}")
     base = cls.__base__
     inherited = {*_fields_of(base)} - {*meanings_of(cls)} if base in links else set()
     # Some modules import Mapping only for the type checker.
     hints = get_type_hints(cls, localns={"Mapping": Mapping})
     rows = defaultdict(list)
-    for name, (_, omitted) in fields.items():
-        if name not in {*inherited, *without, "schema"}:
+    private = {}
+    for name, (stored, omitted) in fields.items():
+        if name in inherited or stored in constants:
+            continue
+        if stored in public:
             rows[_type(hints[name], omitted, links), meanings.get(name, "")].append(name)
-    lines = ["| Field | Type | Meaning |", "| :-- | :-- | :-- |"]
-    lines += _constants(cls)
+        else:
+            private[stored] = meanings.get(name)
+    _refuse_private_in_meanings(cls, private, [text for _, text in rows])
+    lines = ["| Field | Type | Meaning |", "| :-- | :-- | :-- |", *constants.values()]
     for (kind, text), names in rows.items():
         if text:  # it explains the names in the order of its entry
             names.sort(key=[*meanings].index)
@@ -141,16 +160,26 @@ def table(cls, links, without=()):
     return "\n".join(lines)
 
 
+def _refuse_private_in_meanings(cls, private, public_meanings):
+    """A meaning such as "the largest and the smallest" is wrong if only one of the two is shown."""
+    for name, meaning in private.items():
+        if any(text == meaning or f"`{name}`" in text for text in public_meanings):
+            raise ValueError(
+                f"The meaning of a public field of {cls.__name__} also describes {name}, which is "
+                "private. Reword the docstring, or add the field to the table."
+            )
+
+
 def _constants(cls):
-    """The rows of the tag and the format version."""
+    """The rows of the tag and the format version by their names. They are always public."""
     if not issubclass(cls, msgspec.Struct):
         return
     config = cls.__struct_config__
     if config.tag:
-        yield f"| `{config.tag_field}` | `{config.tag}` | |"
+        yield config.tag_field, f"| `{config.tag_field}` | `{config.tag}` | |"
     for field in msgspec.structs.fields(cls):
         if field.name == "schema":
-            yield f"| `schema` | integer | The format version, {field.default}. |"
+            yield "schema", f"| `schema` | integer | The format version, {field.default}. |"
 
 
 def _type_of(region):
@@ -167,7 +196,7 @@ def page():
         links[_type_of(region)] = f"[{heading}](#{anchor_of(heading)})"
 
     def filled(region):
-        without = (region["without"] or "").split()
-        return f"{region['start']}\n{table(_type_of(region), links, without)}\n\n{region['end']}"
+        fields = table(_type_of(region), links, listed_names(region["table"]))
+        return f"{region['start']}\n{fields}\n\n{region['end']}"
 
     return _REGION.sub(filled, text)

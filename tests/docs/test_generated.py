@@ -30,7 +30,7 @@ class Sample(msgspec.Struct, omit_defaults=True):
     Attributes:
         high, low: the largest and the smallest
             ``value``, or None.
-        cache: not stored.
+        cache: a private field.
     """
 
     low: float | None
@@ -41,11 +41,47 @@ class Sample(msgspec.Struct, omit_defaults=True):
 
 
 def test_table_has_stored_names_in_the_order_of_their_meaning():
-    assert run_files_page.table(Sample, {}, without=["cache"]).splitlines()[2:] == [
+    public = {"low", "high", "stamp", "counts"}
+    assert run_files_page.table(Sample, {}, public).splitlines()[2:] == [
         "| `high`, `low` | number or null | The largest and the smallest `value`, or null. |",
         "| `stamp` | `bad` or `ok` |  |",
         "| `counts` | map of integer or absent |  |",
     ]
+
+
+def test_field_is_private_until_the_first_column_names_it():
+    def regenerate(text):
+        return run_files_page.table(Sample, {}, run_files_page.listed_names(text))
+
+    table = regenerate("| `stamp` | | Not the `cache`. |")
+    assert run_files_page.listed_names(table) == {"stamp"}
+    assert regenerate(table) == table
+    assert "| `cache` | integer or absent | A private field. |" in regenerate(
+        f"{table}\n| `cache` |"
+    )
+
+
+@pytest.mark.parametrize("name", ["gone", "status"], ids=["removed", "stored under another name"])
+def test_public_field_that_is_not_stored_is_refused(name):
+    with pytest.raises(LookupError, match=name):
+        run_files_page.table(Sample, {}, {name})
+
+
+def test_public_meaning_that_describes_a_private_field_is_refused():
+    class Counted(msgspec.Struct):
+        """A record.
+
+        Attributes:
+            part: a part of ``total``.
+        """
+
+        part: int
+        total: int
+
+    with pytest.raises(ValueError, match="describes low"):
+        run_files_page.table(Sample, {}, {"high"})
+    with pytest.raises(ValueError, match="describes total"):
+        run_files_page.table(Counted, {}, {"part"})
 
 
 def test_meaning_of_a_missing_field_is_refused():
@@ -57,7 +93,7 @@ def test_meaning_of_a_missing_field_is_refused():
         """
 
     with pytest.raises(LookupError, match="gone"):
-        run_files_page.table(Stale, {})
+        run_files_page.table(Stale, {}, public=())
 
 
 def test_links_to_tables_are_unambiguous():

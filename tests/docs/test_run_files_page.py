@@ -1,6 +1,7 @@
 """The hand-written fields, exit codes and sample outputs are those of the tool."""
 
 import json
+import re
 import signal
 
 import pytest
@@ -8,18 +9,29 @@ import pytest
 from orchestration.errors import ExitCode, of_signal
 from orchestration.latency.records import timeline
 from tests.docs import example
-from tests.docs.pages import ROOT, table_after
+from tests.docs.pages import ROOT, anchor_of, table_after
 
 PAGE = ROOT / "docs" / "reference" / "run-files.md"
 COMMANDS = PAGE.with_name("commands.md")
 
 
-def test_manifest_of_the_example_is_explained():
-    """A manifest also has fields that no type reads."""
-    keys = json.loads((example.EXAMPLE / "manifest.json").read_text("utf-8")).keys()
-    section = PAGE.read_text("utf-8").partition("# manifest.json\n")[2].partition("# Pilot\n")[0]
-    names = " ".join(row.split("|")[1] for row in section.splitlines() if row.startswith("|"))
-    assert not [key for key in keys if f"`{key}`" not in names]
+def test_results_come_first_and_their_types_need_no_raw_record():
+    results, separator, records = PAGE.read_text("utf-8").partition("## Reports and raw records\n")
+    assert separator
+    types = re.findall(r"(?m)^\| `[^|]+\|([^|]+)\|", results)
+    needed = set(re.findall(r"\(#(.+?)\)", " ".join(types)))
+    assert needed
+    assert not needed & {*map(anchor_of, re.findall(r"(?m)^#+ (.+)", records))}
+
+
+def test_documented_fields_of_the_perf_summary_are_written():
+    """No type has them. The approved file is what today's code writes for a sweep."""
+    approved = ROOT / "tests/orchestration/report/approved/mixed.perf_summary.json"
+    written = set(re.findall(r'"(\w+)":', approved.read_text("utf-8")))
+    section = PAGE.read_text("utf-8").partition("# perf_summary.json\n")[2]
+    for_any_workload = section.partition("- With the lab workload")[0]
+    documented = set(re.findall(r"`(\w+)`", for_any_workload))
+    assert documented - written == {"seed", "catch_up"}  # a value, and a result that it lacks
 
 
 def test_timeline_columns_are_named_in_their_order():
