@@ -2,7 +2,7 @@
 
 An option is shared if several commands have it with the same description, which is its help up to
 "Default:". The shared row has the most common default. A command with another default, or another
-form of the value, has a row of its own with only those.
+form of the value, has a row of its own, with only the first sentence of the description.
 """
 
 import inspect
@@ -124,12 +124,14 @@ def _table(heading, rows):
 
 def _own_text(row, shared):
     if shared and row.default:
-        return f"See {_link(shared.heading, shared.heading)}.{markdown(row.default)}"
+        # A search can lead to this row, so it must make sense without its link.
+        summary = markdown(re.split(r"(?<=\.) ", row.description)[0])
+        return f"{summary} See {_link(shared.heading, shared.heading)}.{markdown(row.default)}"
     return markdown(row.description + row.default)
 
 
 def _option_blocks(command, shared_options):
-    """Yield the list of the shared options that the command takes unchanged, then its tables."""
+    """Yield the table of the shared options that the command takes unchanged, then its own."""
     links, tables = defaultdict(list), defaultdict(list)
     for row in _rows_of(command):
         shared = shared_options.get(row.key)
@@ -138,8 +140,8 @@ def _option_blocks(command, shared_options):
         else:
             tables[row.heading].append((row.term, _own_text(row, shared)))
     if links:
-        yield "It takes these shared options:"
-        yield "\n".join(f"- {heading}: {', '.join(names)}" for heading, names in links.items())
+        lines = [f"| {heading} | {', '.join(names)} |" for heading, names in links.items()]
+        yield "\n".join(["| Group | Shared options |", "| :-- | :-- |", *lines])
     for heading, rows in tables.items():
         yield _table(heading, rows)
 

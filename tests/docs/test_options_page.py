@@ -18,7 +18,9 @@ SECTIONS = {
     for heading, text in re.findall(r"(?ms)^### (.+?)\n(.*?)(?=^#|\Z)", prose_of(PAGE))
 }
 EXCEPTIONS = " The default differs in "
-REFERENCE = re.compile(r"See \[.+?\]\(#(?P<anchor>.+?)\)\.(?P<default> Default: .+)")
+REFERENCE = re.compile(
+    r"(?P<summary>.+) See \[.+?\]\(#(?P<anchor>.+?)\)\.(?P<default> Default: .+)"
+)
 
 
 def plain(text):
@@ -44,7 +46,7 @@ def follow_link(anchor, name):
 
 
 def documented_options(command):
-    for heading, links in re.findall(r"(?m)^- (.+?): (.+)", SECTIONS[command]):
+    for heading, links in re.findall(r"(?m)^\| ([^`|]+) \| (\[`.+) \|$", SECTIONS[command]):
         for name, anchor in re.findall(r"\[`(.+?)`\]\(#(.+?)\)", links):
             term, text, exceptions = follow_link(anchor, name)
             assert command not in exceptions
@@ -53,6 +55,7 @@ def documented_options(command):
         if reference := REFERENCE.fullmatch(text):
             _, shared, exceptions = follow_link(reference["anchor"], names_in(term)[-1])
             own = shared.partition(" Default: ")[0] + reference["default"]
+            assert own.startswith(reference["summary"])
             assert (command in exceptions) == (own != shared)
             yield heading, term, own
         else:
