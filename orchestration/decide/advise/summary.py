@@ -178,13 +178,11 @@ class UnpassedRehearsal(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         k: the write quorum of its local cluster.
         has_failed: false if it was only inconclusive.
-        is_own: always true, because rehearsals of other applications are skipped.
     """
 
     run: str
     k: int
     has_failed: bool
-    is_own: bool = True
 
 
 class Estimated(msgspec.Struct, frozen=True):
