@@ -249,11 +249,19 @@ def freeze(processes: Sequence[psutil.Process]) -> None:
 
 
 def kill(processes: Sequence[psutil.Process]) -> None:
-    """Kill a process and its children; wait only for the first, as the others may stay zombies."""
+    """Kill a process and its children, and wait until the first has exited.
+
+    If that is a descendant of this process, also wait until it is reaped. Any other may be a child
+    of init, which in a container can take seconds for that, or never do it.
+    """
     for process in processes:
         with suppress(psutil.NoSuchProcess):
             process.kill()
-    psutil.wait_procs(processes[:1], KILL_TIMEOUT_S)
+    for first in processes[:1]:
+        if first in psutil.Process().children(recursive=True):
+            psutil.wait_procs([first], KILL_TIMEOUT_S)
+        else:
+            poll(partial(_has_exited, first), KILL_TIMEOUT_S, POLL_S)
 
 
 def _start_time(pid: int) -> int:
@@ -332,6 +340,14 @@ def _wait(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.
 
 def _is_inactive(process: psutil.Process) -> bool:
     return process.status() in INACTIVE
+
+
+def _has_exited(process: psutil.Process) -> bool:
+    # On Linux it is a zombie once its main thread has exited, but the others keep its files open.
+    try:
+        return not process.is_running() or (not _is_alive(process) and process.num_threads() <= 1)
+    except psutil.NoSuchProcess:
+        return True
 
 
 def _is_alive(process: psutil.Process) -> bool:

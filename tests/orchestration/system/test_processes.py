@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from orchestration.system import processes
+from orchestration.system.polling import wait_until
 
 has_sigterm = pytest.mark.skipif(
     sys.platform == "win32", reason="there a process is killed, and not asked to end"
@@ -26,6 +27,32 @@ def test_stopping_a_process_is_idempotent(tmp_path):
     assert processes.find(mark) is None
     assert processes.stop([mark]) == ()
     child.wait()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="examines a zombie")
+def test_kill_does_not_wait_for_another_parent_to_reap_the_process(monkeypatch):
+    """A background node is a child of init, which in a container may reap it late or never."""
+    monkeypatch.setattr(processes, "KILL_TIMEOUT_S", 30)
+    # The outer shell exits, and `sleep` replaces the inner one and never reaps its child.
+    script = "sh -c 'sleep 100 >&- & echo $$ $!; exec sleep 100 >&-' &"
+    pids = subprocess.check_output(["sh", "-c", script]).split()
+    parent, orphan = (psutil.Process(int(pid)) for pid in pids)
+    try:
+        wait_until(lambda: parent.name() == "sleep", "the shell is still running")
+        start_s = time.monotonic()
+        processes.kill([orphan])
+        assert time.monotonic() - start_s < processes.KILL_TIMEOUT_S
+        assert orphan.status() == psutil.STATUS_ZOMBIE
+    finally:
+        parent.kill()
+
+
+@has_sigterm
+def test_kill_reaps_a_child(tmp_path):
+    """PostgreSQL does not start while the pid in its lock file exists."""
+    with processes.spawn(SLEEP, os.environ, tmp_path / "log") as child:
+        processes.kill([psutil.Process(child.pid)])
+        assert not psutil.pid_exists(child.pid)
 
 
 def test_the_pid_is_that_of_the_program_itself(tmp_path):
