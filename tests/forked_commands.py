@@ -6,7 +6,6 @@ suite on Linux. The default suite, and tests that send a signal, start ordinary 
 Usage in the fork: ``python -m tests.forked_commands FOLDER STDOUT MODULE ARGUMENTS``
 """
 
-import atexit
 import os
 import runpy
 import signal
@@ -80,9 +79,7 @@ def _session_variables():
 
 @cache
 def _server():
-    server = ForkServer(PRELOAD, _session_variables())
-    atexit.register(server.stop)
-    return server
+    return ForkServer(PRELOAD, _session_variables())
 
 
 def _run_forked(command, environment, folder):

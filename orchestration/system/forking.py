@@ -5,7 +5,8 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+import weakref
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, Protocol, Self
@@ -35,7 +36,8 @@ class ForkServer:
     """A replacement for `processes.spawn` that pays for a program's imports only once.
 
     The server starts on first use, and again if it has exited. Like any child, it is terminated
-    when the thread that started it ends. On Linux, its processes are terminated with it.
+    when the thread that started it ends. It is also stopped when this object is discarded, or
+    Python exits. On Linux, its processes are terminated with it.
 
     Args:
         preload: the modules that the server imports, in this order.
@@ -54,6 +56,7 @@ class ForkServer:
         self._closing = closing
         self._preload, self._environment = preload, environment
         self._running: tuple[processes.Child, socket.socket] | None = None
+        self._stop: Callable[[], object] = lambda: None
 
     def __enter__(self) -> Self:
         return self
@@ -100,11 +103,8 @@ class ForkServer:
         return processes.spawn(command, environment, log_path, cores)
 
     def stop(self) -> None:
-        if self._running is not None:
-            (server, control), self._running = self._running, None
-            control.close()
-            server.terminate()
-            server.wait()
+        self._running = None
+        self._stop()
 
     def _control_socket(self, environment: Mapping[str, str], log_path: Path) -> socket.socket:
         if self._running is None or self._running[0].poll() is not None:
@@ -120,8 +120,15 @@ class ForkServer:
                     inherited=[descriptor],
                 )
                 self._running = server, control
+                self._stop = weakref.finalize(self, _stop_server, server, control)
                 on_error.pop_all()
         return self._running[1]
+
+
+def _stop_server(server: processes.Child, control: socket.socket) -> None:
+    control.close()
+    server.terminate()
+    server.wait()
 
 
 def _fork(control: socket.socket, request: Mapping[str, object], log_path: Path) -> Process:

@@ -99,6 +99,18 @@ def test_cores_apply_to_one_process_only(launch):
     assert os.sched_getaffinity(unpinned.pid) == set(cores)
 
 
+@pytest.mark.parametrize("ending", ["", "del server"])
+def test_server_that_nobody_stops_leaves_no_warning(ending):
+    """The server of the built-in store serves every cluster of a thread, so it has no owner."""
+    program = (
+        "import os; from orchestration.system.forking import ForkServer\n"
+        f"server = ForkServer([]); server.start(os.environ)\n{ending}"
+    )
+    command = [sys.executable, "-W", "default::ResourceWarning", "-c", program]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 @linux_only
 def test_killed_server_takes_its_processes_down_and_is_replaced(launch):
     first = launch("sleeper")
