@@ -103,11 +103,11 @@ class MongoSession:
         )[table]
         self.identity, self._election_id = Server(), None
 
-    def log_in(self, start_s: float, *, for_writes: bool) -> list[str]:
-        """Return the members that can become the primary."""
+    def log_in(self, *, for_writes: bool) -> list[str]:
+        """Return the members that can become the primary. Each step has its own timeout."""
         with _probe_errors(self._client, is_definite=True):
-            self._wait_for_member(start_s)
-            with pymongo.timeout(max(start_s + CONNECT_TIMEOUT_S - time.monotonic(), _MIN_PAUSE_S)):
+            self._wait_for_member()
+            with pymongo.timeout(CONNECT_TIMEOUT_S):
                 hello = self._identify()
             if "setName" not in hello and not hello.get("isreplicaset"):
                 detail = "the server is a mongos or a standalone server, and not in a replica set"
@@ -202,21 +202,25 @@ class MongoSession:
         with suppress(Exception), pymongo.timeout(_CLOSE_TIMEOUT_S):
             self._client.close()
 
-    def _wait_for_member(self, start_s: float) -> None:
+    def _wait_for_member(self) -> None:
         """Wait for a suitable member. Unlike PyMongo, give up once every member has responded.
 
         Attempts would otherwise pile up during an election, and its last seconds would look like
         a timeout.
+
+        Only the planned pauses count toward the timeout. Other threads ask the members, and cannot
+        do so while this process collects garbage or waits for a core.
         """
+        waited_s = 0.0
         while True:
             topology = self._client.topology_description
-            waited_s = time.monotonic() - start_s
             if topology.has_readable_server(self._client.read_preference):
                 return
             members = topology.server_descriptions().values()
             if waited_s > CONNECT_TIMEOUT_S or all(map(_has_responded, members)):
                 raise _error_of_members(self._client, members)
-            time.sleep(max(waited_s / 10, _MIN_PAUSE_S))
+            time.sleep(pause_s := max(waited_s / 10, _MIN_PAUSE_S))
+            waited_s += pause_s
 
     def _identify(self) -> Mapping[str, Any]:
         hello = self._command("hello")
@@ -349,7 +353,6 @@ class MongoProbe(Probe):
         return self._connect(timeout_s or RESPONSE_TIMEOUT_S, for_writes=True)
 
     def _connect(self, timeout_s: float, *, for_writes: bool) -> Session:
-        start_s = time.monotonic()
         is_direct = self._parts.is_direct
         overrides = {**_OVERRIDES, **(_WRITER_OVERRIDES if for_writes else {})}
         overrides["socketTimeoutMS"] = timeout_s * 1_000
@@ -358,7 +361,7 @@ class MongoProbe(Probe):
             client = create_client(url, self.secret, 0, is_direct=is_direct, **overrides)
             session = MongoSession(client, self._parts, self.table)
         try:
-            self._members = session.log_in(start_s, for_writes=for_writes)
+            self._members = session.log_in(for_writes=for_writes)
         except ProbeError:
             session.close()
             raise

@@ -1,5 +1,6 @@
 """Drills and their probe on a real MongoDB replica set."""
 
+import ctypes
 import json
 import re
 import socket
@@ -34,7 +35,7 @@ from tests.cluster.drill.proxies import HAPROXY, running_haproxy
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.mongodb.members import ReplicaSet
 
-bson = pytest.importorskip("bson")
+bson, pymongo = pytest.importorskip("bson"), pytest.importorskip("pymongo")
 dns_name, dns_resolver = pytest.importorskip("dns.name"), pytest.importorskip("dns.resolver")
 
 SECRET = "secret-of-the-drill"
@@ -303,6 +304,30 @@ def test_neither_authentication_nor_close_waits_for_a_member_that_hangs(members)
             pool.submit(session.close).result(BLOCK_MS / 2_000)
     with members.failing_command("saslContinue", blockTimeMS=BLOCK_MS, **block):
         assert login_error(address).symptom is Symptom.TIMED_OUT
+
+
+@pytest.mark.parametrize(
+    ("owner", "step"),
+    [
+        (pymongo.MongoClient, "__init__"),
+        (pymongo.topology_description.TopologyDescription, "has_readable_server"),
+    ],
+    ids=["creation", "discovery"],
+)
+def test_stall_of_the_drill_during_a_login_is_no_timeout(members, monkeypatch, owner, step):
+    """On a busy machine, one garbage collection can stop all threads for that long."""
+    original = getattr(owner, step)
+
+    def stalling(*arguments, **options):
+        monkeypatch.setattr(owner, step, original)
+        ctypes.PyDLL(None).sleep(CONNECT_TIMEOUT_S + 1)  # it keeps the interpreter's lock
+        return original(*arguments, **options)
+
+    address = members.address()
+    monkeypatch.setattr(owner, step, stalling)
+    with session_at(address) as session:
+        assert getattr(owner, step) is original
+        assert session.identity.name == members.primary
 
 
 def test_write_that_the_client_abandons_on_a_frozen_primary_has_timed_out(members):
