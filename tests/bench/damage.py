@@ -108,9 +108,11 @@ def _count_outcomes(case: Case, original: Path, damage: Damage) -> Counter[str]:
 
 def _open_apart(open_store: Callable[[Path], Store], folder: Path) -> str:
     """Open the folder in a separate process, since a damaged memory map can raise a signal."""
-    context = multiprocessing.get_context("fork")
+    # A fork of this process would inherit the locks of RocksDB's threads, but not the threads.
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload([__name__])
     ours, theirs = context.Pipe(duplex=False)
-    reader = context.Process(target=_judge, args=(open_store, folder, theirs))
+    reader = context.Process(target=_judge, args=(open_store, folder, ENTRY, theirs))
     reader.start()
     theirs.close()
     try:
@@ -120,15 +122,19 @@ def _open_apart(open_store: Callable[[Path], Store], folder: Path) -> str:
     finally:
         reader.kill()
         reader.join()
+        ours.close()
 
 
-def _judge(open_store: Callable[[Path], Store], folder: Path, outcome: Connection) -> None:
+def _judge(
+    open_store: Callable[[Path], Store], folder: Path, entry: bytes, outcome: Connection
+) -> None:
+    """``entry`` is the writer's `ENTRY`, which is random in each process."""
     try:
         entries = open_store(folder).entries()
     except Exception:  # noqa: BLE001 - whatever it raises, it has refused
         outcome.send(REFUSED)
         return
-    complete = dict.fromkeys(range(ENTRIES), ENTRY)
+    complete = dict.fromkeys(range(ENTRIES), entry)
     if entries == complete:
         outcome.send(WHOLE)
     else:
