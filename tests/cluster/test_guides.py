@@ -10,7 +10,7 @@ import pytest
 
 from orchestration import shell
 from orchestration.config.links import parse_links
-from tests.cluster.tool import assert_told, calmly, rows_of, run_folder
+from tests.cluster.tool import assert_told, rows_of, run_folder
 from tests.orchestration.engines.runbooks.stock import SECRET, stock_servers
 
 SHORT = ("--rate", "40", "--warmup", "0.5", "--duration", "1")
@@ -30,10 +30,8 @@ def stored(out, name="summary.json"):
 def test_slower_link_breaches_a_threshold_and_is_a_regression(tool, tmp_path):
     def sweep(delay_ms, exit_code, status):
         options = ("--followers", "1", "--k", "1", "--trials", "3", "--delay", delay_ms, *SHORT)
-        options += ("--threshold", "mean < 150ms at k=1", "--threshold", "errors < 1%")
-        done, out = calmly(
-            lambda out: tool.run("sweep", *options, "--out", out), tmp_path / delay_ms
-        )
+        options += ("--threshold", "mean < 450ms at k=1", "--threshold", "errors < 1%")
+        done = tool.run("sweep", *options, "--out", out := tmp_path / delay_ms)
         assert done.returncode == exit_code, done.stdout + done.stderr
         assert [result["status"] for result in stored(out)["thresholds"]] == [status, "passed"]
         junit = ET.parse(run_folder(out) / "junit.xml")  # noqa: S314 - the tool's own file
@@ -45,14 +43,15 @@ def test_slower_link_breaches_a_threshold_and_is_a_regression(tool, tmp_path):
         (cell,) = json.loads(done.stdout)["cells"]
         return done.returncode, cell["figures"]["mean"]["verdict"]
 
-    fast, slow = sweep("60", 0, "passed"), sweep("300", 99, "breached")
+    # A trial is valid if the machine adds less than a fifth, which is 60 ms on the faster link.
+    fast, slow = sweep("300", 0, "passed"), sweep("600", 99, "breached")
     assert compare(fast, slow, "--fail-on-regression") == (99, "slower")
     assert compare(fast, slow, "--out", tmp_path / "comparison") == (0, "slower")
     assert (tmp_path / "comparison" / "comparison.html").stat().st_size
     assert compare(slow, fast)[1] == "faster"
 
     def advise(folder):
-        done = tool.run("advise", folder, "--require", "mean < 150ms", "--json", "--out", tmp_path)
+        done = tool.run("advise", folder, "--require", "mean < 450ms", "--json", "--out", tmp_path)
         advice = json.loads(done.stdout)
         (answers,) = (option["answers"] for option in advice["options"] if option["k"] == 1)
         return done.returncode, answers, advice["chosen"]

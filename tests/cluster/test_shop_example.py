@@ -1,20 +1,14 @@
 """The example of docs/guides/application.md, run by a shell as the page shows it."""
 
 import json
-import os
-import signal
-import subprocess
-import sys
-from contextlib import suppress
 from functools import partial
-from pathlib import Path
 
 import pytest
 
 from orchestration.load.contract.histogram import LatencyCounts, decode_histogram
 from tests.cluster.background import tool
 from tests.cluster.shop_script import copy_shop, fix_shop, script_of
-from tests.cluster.tool import assert_told, rows_of
+from tests.cluster.tool import assert_told, rows_of, run_script
 
 __all__ = ["tool"]
 COMMITS = {"GET /stock": 0, "POST /cart": 1, "POST /checkout": 5}
@@ -42,28 +36,6 @@ def in_shop(tool, require_server, require_program):
     require_server("postgres")
     copy_shop(tool.home)
     return partial(run_script, tool, require_program("bash"))
-
-
-def run_script(tool, bash, script):
-    environment = tool.environment
-    environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"]])
-    log = tool.home / "shell.log"
-    with log.open("w") as output:
-        shell = subprocess.Popen(
-            [bash, "-c", script],
-            cwd=tool.home,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            start_new_session=True,
-        )
-    try:
-        exit_code = shell.wait(600)
-    finally:
-        with suppress(ProcessLookupError):
-            os.killpg(shell.pid, signal.SIGTERM)
-    return exit_code, " ".join(log.read_text().split())
 
 
 def test_one_file_leads_from_the_fixed_shop_to_its_memo(tool, in_shop):

@@ -14,7 +14,7 @@ from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
 from orchestration.system import processes
 from tests.cluster.nodes import CORRUPTION, wait_until
-from tests.cluster.tool import Tool, assert_told, calmly, rows_of, run_folder, wait_rows
+from tests.cluster.tool import Tool, assert_told, rows_of, run_folder, wait_rows
 
 # macOS cannot give a process cores of its own.
 PIN = () if sys.platform == "darwin" else ("--pin",)
@@ -83,14 +83,14 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
     """A sweep writes every documented output, and reports its results.
 
     With three trials, a cost of 50 ms stays significant despite one stall of the machine; with two
-    it may not. Both quorums wait for links, since at k=0 two cores determine about a fifth of the
-    response time.
+    it may not. The links are slow, so that a busy machine adds far less than the fifth of the
+    response time that would invalidate a trial.
     """
-    arguments = ("sweep", "--k", "1,3", "--followers", "3", "--delay", "0:100", "--trials", "3",
-                 "--warmup", "200ms", "--duration", "600ms", "--rate", "200", "--seed", "5",
-                 "--locust-html", "--out")  # fmt: skip
-    done, out = calmly(lambda out: tool.run(*arguments, out), tmp_path)
-    assert done.returncode == 0, done.stderr
+    out = tmp_path / "out"
+    done = tool.run("sweep", "--k", "1,3", "--followers", "3", "--delay", "500:600",
+                    "--trials", "3", "--warmup", "200ms", "--duration", "1500ms", "--rate", "60",
+                    "--seed", "5", "--locust-html", "--out", out)  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
     assert "(k=3) raises" in done.stdout
     run = run_folder(out)
     summary = json.loads((run / "summary.json").read_text("utf-8"))
@@ -98,13 +98,13 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
     assert summary["status"] == "complete"
     assert (summary["seed"], summary["followers"], summary["ack"]) == (5, 3, "memory")
     assert [cell["k"] for cell in summary["cells"]] == [1, 3]
-    theory_ms = {1: 25, 3: 75}  # the first and the last of three in 0:100
+    theory_ms = {1: 525, 3: 575}  # the first and the last of three in 500:600
     for cell in summary["cells"]:
         assert cell["stamp"] == "ok", cell
         assert cell["parity"] == "match"
         assert cell["errors"] == {}
         assert cell["trials"] == 3
-        assert cell["samples"] == 360
+        assert cell["samples"] == 270
         assert cell["theory_ms"]["mean"] == pytest.approx(theory_ms[cell["k"]])
         assert abs(cell["response_ms"]["mean"] - cell["theory_ms"]["mean"]) < 20
         assert cell["response_ms"]["ci95"]["p50"] is not None
@@ -263,31 +263,26 @@ def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
 
     The uncorrected p99 needs 1,000 requests for which a waiting client was free. The number of
     those clients follows from the first 30 responses, so a random delay would leave that to chance.
+    The rate is low, so that a part of one core is enough for the nodes and the load generator.
     """
-    arguments = ("sweep", "--k", "1", "--followers", "2", "--delay", "20", "--trials", "1",
-                 "--warmup", "500ms", "--duration", "5s", "--rate", "600", "--out")  # fmt: skip
-
-    def measure(out):
-        with tool.started(*arguments, out) as process:
-            leader = tool.node("leader")
-            timeline = wait_until(
-                lambda: list(out.glob("*/*/trials/block*/timeline-0.csv")), "load"
-            )
-            wait_until(lambda: len(timeline[0].read_text("utf-8").splitlines()) > 1, "it is warm")
-            leader.suspend()
-            with pytest.raises(Exception, match="timed out"):
-                process.wait(timeout=1.0)  # a second of frozen time, while the sweep runs on
-            leader.resume()
-            output, _ = process.communicate(timeout=60)
-            return process.returncode, output
-
-    (exit_code, output), out = calmly(measure, tmp_path)
-    assert exit_code == 0, output
+    out = tmp_path / "out"
+    arguments = ("sweep", "--k", "1", "--followers", "2", "--delay", "50", "--trials", "1",
+                 "--warmup", "500ms", "--duration", "15s", "--rate", "100")  # fmt: skip
+    with tool.started(*arguments, "--out", out) as process:
+        leader = tool.node("leader")
+        timeline = wait_until(lambda: list(out.glob("*/*/trials/block*/timeline-0.csv")), "load")
+        wait_until(lambda: len(timeline[0].read_text("utf-8").splitlines()) > 1, "it is warm")
+        leader.suspend()
+        with pytest.raises(Exception, match="timed out"):
+            process.wait(timeout=1.0)  # a second of frozen time, while the sweep runs on
+        leader.resume()
+        output, _ = process.communicate(timeout=120)
+    assert process.returncode == 0, output
     row = rows_of(out)[0]
     assert row["stamp"] == "ok"
     assert row["response_ms"]["p99"] > 700
     assert row["response_ms"]["max"] > 950
-    assert row["samples"] == row["offered"] == 3_000
+    assert row["samples"] == row["offered"] == 1_500
     # Closed-loop clients would each have reported one slow write among several hundred.
     assert row["uncorrected_ms"]["p99"] < 0.5 * row["response_ms"]["p99"]
     assert "uncorrected p99 (ms)" in (run_folder(out) / "report.html").read_text("utf-8")

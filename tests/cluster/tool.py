@@ -2,10 +2,12 @@
 
 import contextlib
 import json
+import os
 import secrets
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -18,8 +20,6 @@ from tests.without_charts import command_line
 
 ROOT = Path(__file__).parents[2]
 MARK = "QUORUMETER_TEST_MARK"
-# Trial statuses that reflect the machine rather than the store.
-BUSY = {"generator-bound", "saturated", "machine-bound"}
 
 
 @dataclass
@@ -109,6 +109,29 @@ class Tool:
         wait_until(lambda: not self.processes(), f"gone: {self.processes()}", 5)
 
 
+def run_script(tool: Tool, program: str, script: str) -> tuple[int, str]:
+    """Runs a script in the tool's home. Returns its exit code, and its output as one line."""
+    environment = tool.environment
+    environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"]])
+    log = tool.home / "shell.log"
+    with log.open("w") as output:
+        shell = subprocess.Popen(
+            [program, "-c", script],
+            cwd=tool.home,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        exit_code = shell.wait(600)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGTERM)
+    return exit_code, " ".join(log.read_text().split())
+
+
 def run_folder(out: Path) -> Path:
     """The folder of the only run below a root."""
     manifests = list(out.glob("*/*/manifest.json"))
@@ -135,19 +158,6 @@ def assert_told(exit_code: int | None, out: Path) -> None:
     summary = json.loads((run_folder(out) / "summary.json").read_text("utf-8"))
     assert summary["status"] == "complete"
     assert exit_code == {"valid": 0, "inconclusive": 2, "overload": 99}[summary["outcome"]]
-
-
-def calmly[Measured](measure: Callable[[Path], Measured], root: Path) -> tuple[Measured, Path]:
-    """Return the outcome of a sweep with valid results, and the root of its run.
-
-    A sweep that was invalid because the machine was busy is repeated. The third attempt is final.
-    """
-    for number in range(1, 4):
-        out = root / f"out{number}"
-        measured = measure(out)
-        if not any(row["stamp"] in BUSY for row in rows_of(out)):
-            break
-    return measured, out
 
 
 def wait_rows(out: Path, count: int, timeout_s: float = 120) -> list[dict[str, Any]]:
