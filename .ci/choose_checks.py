@@ -58,6 +58,7 @@ CHECKS: Final = (
     Check("wine", 3, "orchestration/system /runs/ /records/ shell.py tests/platforms"),
     Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
     Check("extended:examples", 3, "shop plugin engines/interface saturate decide/advise"),
+    Check("extended:readme", 9, "test_readme decide/advise failover/chaos postgres/local"),
     Check("extended:tools", 5, "tests/bench tests/campaigns tests/truth"),
     Check(
         "extended:searches", 5, f"{_STATISTICS} guarantees drill/analysis/recovery recovery_bounds"

@@ -64,6 +64,8 @@ TESTS_OF_PART = {
     "examples": re.compile(
         r"test_shop_example\.py::test_(the_pool|saturate)_|test_plugin\.py::test_every_command_"
     ),
+    # They run the README's commands at their full length, which takes minutes.
+    "readme": re.compile(r"cluster/test_readme\.py::"),
 }
 PARTS = ("fixed", *TESTS_OF_PART, *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
 # Their tests take a minute or more. Started last, they would leave the other workers idle.
