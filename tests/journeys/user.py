@@ -71,7 +71,7 @@ class User:
         folder.mkdir()
         (folder / "failover.sh").write_text(SCRIPT)
 
-    def run(self, *arguments, exit_code=0):
+    def run(self, *arguments, exit_code=0, stdin=subprocess.DEVNULL):
         """Returns the command's output."""
         log = self._folder / "command.log"
         with log.open("wb") as output:
@@ -79,7 +79,7 @@ class User:
                 [sys.executable, "-m", "orchestration", *arguments],
                 cwd=self._folder,
                 env={**os.environ, "COLUMNS": "1000", **self._deployment.variables},
-                stdin=subprocess.DEVNULL,
+                stdin=stdin,
                 stdout=output,
                 stderr=output,
             )
