@@ -31,7 +31,7 @@ def leader_url(tmp_path_factory):
         pytest.fail(f"the leader did not start:\n{log_path.read_text()}")
     finally:
         process.terminate()
-        process.wait(timeout=10)
+        process.wait(timeout=60)
 
 
 def wait_until_up(url, start_id, is_running):

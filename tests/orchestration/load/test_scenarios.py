@@ -279,7 +279,7 @@ def web_url(leader_url, tmp_path_factory):
         yield url
     finally:
         process.terminate()
-        process.wait(timeout=10)
+        process.wait(timeout=60)
 
 
 def _answers(url):

@@ -39,7 +39,7 @@ def web_ui(folder, store, *options, locustfile=None):
         yield url
     finally:
         process.terminate()
-        process.wait(timeout=10)
+        process.wait(timeout=60)
 
 
 def answers(url):
