@@ -34,6 +34,9 @@ _MEMBERS: Final = "attached.py engines/*/cluster.py administration derived_statu
 _STATISTICS: Final = "analysis/percentiles analysis/changes results/pooled results/simulations"
 _TRIALS: Final = "load/measuring latency/trials orchestration/workload results/keeping_up"
 _REPORTS: Final = "orchestration/report report.py chart blocks.py marks.py incidents.py"
+_LATENCY: Final = "orchestration/latency orchestration/load locustfiles"
+_CLUSTER: Final = "orchestration/cluster engines/background engines/kv engines/postgres"
+_RESULTS: Final = "orchestration/decide orchestration/analysis across_tools cluster/forecasts"
 _POOLS: Final = "tests/pools pools.md"
 _REHEARSAL: Final = "rehears pooled_app base/dump"
 CHECKS: Final = (
@@ -56,6 +59,10 @@ CHECKS: Final = (
     Check("verdicts", 4, "failover/chaos histories/ campaigns/verdicts campaigns/mutations"),
     Check("interruptions", 2, "base/cleanup attached.py campaigns/interruptions"),
     Check("wine", 3, "orchestration/system /runs/ /records/ shell.py tests/platforms"),
+    Check("extended:latency", 9, f"{_LATENCY} {_TRIALS} tests/cluster/test_"),
+    Check("extended:failover", 7, "orchestration/failover cluster/drill test_chaos shop"),
+    Check("extended:cluster", 6, f"{_CLUSTER} {_ENGINES} tests/cluster/test_"),
+    Check("extended:results", 4, f"{_RESULTS} {_REPORTS} outcome.py"),
     Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
     Check("extended:examples", 3, "shop plugin engines/interface saturate decide/advise"),
     Check("extended:readme", 9, "test_readme decide/advise failover/chaos postgres/local"),

@@ -67,10 +67,102 @@ TESTS_OF_PART = {
     # They run the README's commands at their full length, which takes minutes.
     "readme": re.compile(r"cluster/test_readme\.py::"),
 }
-PARTS = ("fixed", *TESTS_OF_PART, *PATHS_OF_PART, *dict.fromkeys(PART_OF_ENGINE.values()))
+# Paths with more extended tests on the built-in store and PostgreSQL than the fixed part can hold.
+PATHS_OF_SUBJECT = {
+    "latency": (
+        "cluster/test_any_locustfile.py",
+        "cluster/test_calibrate.py",
+        "cluster/test_connection_check.py",
+        "cluster/test_connection_limit.py",
+        "cluster/test_follower_states.py",
+        "cluster/test_locustfile_control.py",
+        "cluster/test_locustfile_faults.py",
+        "cluster/test_own_workload.py",
+        "cluster/test_percentiles.py",
+        "cluster/test_saturate.py",
+        "cluster/test_scheduled_tasks.py",
+        "cluster/test_sweep_app.py",
+        "cluster/test_trial_start.py",
+        "cluster/test_workers.py",
+        "orchestration/latency",
+        "orchestration/load",
+        "orchestration/workload",
+    ),
+    "failover": (
+        "cluster/drill",
+        "cluster/test_chaos.py",
+        "cluster/test_shop_example.py",
+        "orchestration/failover",
+    ),
+    "cluster": (
+        "cluster/test_background.py",
+        "cluster/test_client_variables.py",
+        "cluster/test_kept_cluster.py",
+        "cluster/test_lagging_replica_guide.py",
+        "cluster/test_passwords.py",
+        "cluster/test_quorum_rows.py",
+        "cluster/test_undo.py",
+        "cluster/test_web_load.py",
+        "orchestration/engines",
+    ),
+    "results": (
+        "cluster/forecasts",
+        "orchestration/across_tools/test_exit_codes.py",
+        "orchestration/analysis",
+        "orchestration/decide",
+        "orchestration/report/test_chart_rules.py",
+    ),
+}
+_SLOWER_LINK = "cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"
+# For each guide, a test of its main command that does not accept an inconclusive run. These stay in
+# the fixed part, whatever their subject.
+STRICT_TESTS = {
+    "adding-an-engine": "cluster/test_plugin_sweep.py",
+    "application": "cluster/drill/test_rehearsal_guide.py::test_shop_fails_two_faults",
+    "choosing-k": _SLOWER_LINK,
+    "ci": "cluster/drill/test_kv.py::test_crash_of_the_background_clusters_leader_is_measured",
+    "clusters": "cluster/test_background.py::test_postgres_is_lent_switched_over_and_watched",
+    "comparing": _SLOWER_LINK,
+    "drills": (
+        "cluster/drill/test_application.py::test_checking_pool_fails_only_during_the_outage"
+    ),
+    "estimate": (
+        "orchestration/decide/estimate/test_estimate.py::test_every_k_waits_for_the_links"
+    ),
+    "failovers": "cluster/test_chaos.py::test_writes_that_only_one_zone_has_are_lost_with_it",
+    "histories": (
+        "orchestration/histories/test_judgment.py::test_command_counts_each_fate_of_a_write"
+    ),
+    "installation": "packaging/test_wheel.py::test_sweep_of_postgres",
+    "lagging-replica": (
+        "cluster/test_lagging_replica_guide.py"
+        "::test_two_runs_at_once_leave_the_background_cluster_alone"
+    ),
+    "network": (
+        "orchestration/decide/test_predict.py"
+        "::test_example_of_the_guide_prints_what_the_guide_shows"
+    ),
+    "own-cluster": (
+        "cluster/drill/test_application.py::test_checking_pool_fails_only_during_the_outage"
+    ),
+    "own-workload": (
+        "cluster/test_own_workload.py::test_workers_run_plain_users_against_a_local_cluster"
+    ),
+    "sweeps": _SLOWER_LINK,
+    "throughput": "cluster/test_guides.py::test_search_raises_the_rate_while_the_slo_is_met",
+    "web-ui": "cluster/test_web.py::test_k_option_sets_the_first_quorum",
+}
+PARTS = (
+    "fixed",
+    *TESTS_OF_PART,
+    *PATHS_OF_PART,
+    *PATHS_OF_SUBJECT,
+    *dict.fromkeys(PART_OF_ENGINE.values()),
+)
 # Their tests take a minute or more. Started last, they would leave the other workers idle.
 STARTED_FIRST = (
     "cluster/drill/test_rehearsal_guide.py",
+    "cluster/test_fault_lab_page.py",
     "cluster/test_one_scenario.py",
     "cluster/test_shop_example.py",
     "compat/test_defaults.py",
@@ -110,10 +202,15 @@ def part_of(item):
     for part, paths in PATHS_OF_PART.items():
         if is_in(paths, item.path) and is_extended(item):
             return part
-    if not item.get_closest_marker("servers"):
-        return "fixed"
-    names = named_servers(item)
-    return next((part for engine, part in PART_OF_ENGINE.items() if engine in names), "fixed")
+    names = named_servers(item) if item.get_closest_marker("servers") else ()
+    for engine, part in PART_OF_ENGINE.items():
+        if engine in names:
+            return part
+    is_strict = item.nodeid.removeprefix("tests/").startswith(tuple(STRICT_TESTS.values()))
+    for part, paths in PATHS_OF_SUBJECT.items():
+        if is_in(paths, item.path) and is_extended(item) and not is_strict:
+            return part
+    return "fixed"
 
 
 SUITES = {

@@ -10,50 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from tests.docs.pages import ROOT
-from tests.suites import PARTS
+from tests.suites import PART_OF_ENGINE, PARTS, PATHS_OF_SUBJECT, STRICT_TESTS
 
 SCRIPT = ROOT / ".ci/choose_checks.py"
-# For each guide, a test of its main command that does not accept an inconclusive run.
-STRICT_TESTS = {
-    "adding-an-engine": "cluster/test_plugin_sweep.py",
-    "application": "cluster/drill/test_rehearsal_guide.py::test_shop_fails_two_faults",
-    "choosing-k": (
-        "cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"
-    ),
-    "ci": "cluster/drill/test_kv.py::test_crash_of_the_background_clusters_leader_is_measured",
-    "clusters": "cluster/test_background.py::test_postgres_is_lent_switched_over_and_watched",
-    "comparing": (
-        "cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"
-    ),
-    "drills": (
-        "cluster/drill/test_application.py::test_checking_pool_fails_only_during_the_outage"
-    ),
-    "estimate": (
-        "orchestration/decide/estimate/test_estimate.py::test_every_k_waits_for_the_links"
-    ),
-    "failovers": "cluster/test_chaos.py::test_writes_that_only_one_zone_has_are_lost_with_it",
-    "histories": (
-        "orchestration/histories/test_judgment.py::test_command_counts_each_fate_of_a_write"
-    ),
-    "installation": "packaging/test_wheel.py::test_sweep_of_postgres",
-    "lagging-replica": (
-        "cluster/test_lagging_replica_guide.py"
-        "::test_two_runs_at_once_leave_the_background_cluster_alone"
-    ),
-    "network": (
-        "orchestration/decide/test_predict.py"
-        "::test_example_of_the_guide_prints_what_the_guide_shows"
-    ),
-    "own-cluster": (
-        "cluster/drill/test_application.py::test_checking_pool_fails_only_during_the_outage"
-    ),
-    "own-workload": (
-        "cluster/test_own_workload.py::test_workers_run_plain_users_against_a_local_cluster"
-    ),
-    "sweeps": ("cluster/test_guides.py::test_slower_link_breaches_a_threshold_and_is_a_regression"),
-    "throughput": "cluster/test_guides.py::test_search_raises_the_rate_while_the_slo_is_met",
-    "web-ui": "cluster/test_web.py::test_k_option_sets_the_first_quorum",
-}
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +27,7 @@ def names_covering(ci, *paths):
 def test_every_check_that_covers_a_change_is_listed(ci):
     names = names_covering(ci, "orchestration/failover/rehearsal/watch.py", "kv_app/api/ops.py")
     rehearsals = [f"rehearsals:test_{name}" for name in ("faults", "healthy", "writes")]
-    assert names == ["fuzz", *rehearsals]
+    assert names == ["fuzz", "extended:failover", *rehearsals]
     assert names_covering(ci, "README.md") == []
 
 
@@ -157,7 +116,15 @@ def test_each_part_but_the_fixed_one_is_a_long_check(ci):
     ],
 )
 def test_change_to_another_engine_is_covered_by_its_part(ci, path, name):
-    assert [check for check in names_covering(ci, path) if check.startswith("extended:")] == [name]
+    of_engines = {f"extended:{part}" for part in PART_OF_ENGINE.values()}
+    assert of_engines & {*names_covering(ci, path)} == {name}
+
+
+@pytest.mark.parametrize("part", PATHS_OF_SUBJECT)
+def test_change_to_the_tests_of_a_subject_is_covered_by_its_part(ci, part):
+    for path in PATHS_OF_SUBJECT[part]:
+        assert (ROOT / "tests" / path).exists()
+        assert f"extended:{part}" in names_covering(ci, f"tests/{path}/test_it.py"), path
 
 
 def test_each_guide_has_a_strict_test():
