@@ -506,20 +506,12 @@ def pools(session: nox.Session) -> None:
     install(session, "pools")
     install_programs(session, "servers", *SERVERS["servers"])
     selected = collect(session, "tests/pools", *session.posargs).stdout
-    on_node = ("node-postgres", "Knex", "TypeORM", "mysql2")
+    on_node = ("node-postgres", "Knex", "TypeORM", "Prisma", "mysql2")
     if any(name in selected for name in on_node):
         install_programs(session, "nodejs", "nodejs=26", is_preferred=True)
-    hikaricp = ("default-jdk-headless", "libhikaricp-java")
-    from_debian = {
-        "HikariCP": (*hikaricp, "libpostgresql-jdbc-java"),
-        "Connector/J": (*hikaricp, "libmariadb-java"),
-        "pgx": ("golang-go", "golang-github-jackc-pgx-v4-dev"),
-        "ActiveRecord": ("ruby-activerecord", "ruby-pg", "ruby-rack", "puma"),
-        "Laravel": ("php-cli", "php-pgsql", "php-illuminate-database"),
-    }
-    for name, packages in from_debian.items():
-        if name in selected:
-            session.run("bash", ".ci/pool-packages.sh", *packages, external=True)
+    from_debian = ("HikariCP", "Connector/J", "pgx", "ActiveRecord", "Laravel", "PgBouncer")
+    if any(name in selected for name in from_debian):
+        session.run("bash", ".ci/pool-packages.sh", str(environment("debian")), external=True)
     run(session, "pytest", "tests/pools", "--fail-on-skip", *session.posargs)
 
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import shutil
 import socket
 import subprocess
@@ -29,9 +30,12 @@ PASSWORD = "password-of-the-test"
 GUNICORN = f"gunicorn --threads 8 --bind {HOST}:{{port}}"
 UVICORN = f"uvicorn --lifespan off --host {HOST} --port {{port}}"
 NODE_SHOP = "node shop.js {port}"
-PUMA_SHOP = f"puma --environment production --bind tcp://{HOST}:{{port}} shop.ru"
-PHP_SHOP = f"env PHP_CLI_SERVER_WORKERS=4 php -S {HOST}:{{port}} shop.php"
-GO_BUILD = "env GO111MODULE=off GOPATH=/usr/share/gocode CGO_ENABLED=0 go build shop.go database.go"
+DEBIAN_RUNNER = ROOT / ".nox/debian/run"  # from .ci/pool-packages.sh
+ON_DEBIAN = shlex.quote(str(DEBIAN_RUNNER))
+PUMA_SHOP = f"{ON_DEBIAN} puma --environment production --bind tcp://{HOST}:{{port}} shop.ru"
+PHP_SHOP = f"{ON_DEBIAN} env PHP_CLI_SERVER_WORKERS=4 php -S {HOST}:{{port}} shop.php"
+GO_VARIABLES = "GO111MODULE=off GOPATH=/usr/share/gocode CGO_ENABLED=0"
+GO_BUILD = f"{ON_DEBIAN} env {GO_VARIABLES} go build shop.go database.go"
 JARS = ("HikariCP", "slf4j-api", "postgresql", "mariadb-java-client")
 CLASS_PATH = ":".join([".", *(f"/usr/share/java/{name}.jar" for name in JARS)])
 SUFFIXES = {"python": "py", "javascript": "js", "yaml": "yml"}
@@ -89,6 +93,11 @@ PLAIN_TYPEORM = """
 const { DataSource } = require("typeorm");
 exports.dataSource = new DataSource({ type: "postgres", url: process.env.DATABASE_URL });
 """
+PLAIN_PRISMA = """
+import postgres from "@prisma/orm-postgres/runtime";
+import { contract } from "./contract.mjs";
+export const db = postgres({ contract, url: process.env.DATABASE_URL });
+"""
 PLAIN_MYSQL2 = """
 const pool = require("mysql2/promise").createPool(process.env.DATABASE_URL);
 exports.transaction = async (work) => {
@@ -107,9 +116,9 @@ exports.transaction = async (work) => {
 """
 PLAIN_PGX = """
 package main
-import ("context"; "os"; "github.com/jackc/pgx/v4/pgxpool")
+import ("context"; "os"; "github.com/jackc/pgx/v5/pgxpool")
 func openPool(ctx context.Context) (*pgxpool.Pool, error) {
-    return pgxpool.Connect(ctx, os.Getenv("DATABASE_URL"))
+    return pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
 }
 """
 PLAIN_ACTIVERECORD = """
@@ -136,15 +145,15 @@ class Pool(NamedTuple):
     def configure(self, folder, source):
         (folder / f"database.{SUFFIXES.get(self.language, self.language)}").write_text(source)
         if self.build:
-            subprocess.run(self.build.split(), cwd=folder, check=True)
+            subprocess.run(shlex.split(self.build), cwd=folder, check=True)
 
 
 def on_hikaricp(heading, engine):
     """Even without the remedies, the JDBC URL and the login are those of the page."""
     snippet, main = code_after(PAGE, heading, "java"), f"{engine.title()}Shop"
     plain = re.sub(r".*(addDataSourceProperty|evictConnection).*", "", snippet)
-    build = f"javac -cp {CLASS_PATH} {main}.java database.java"
-    command = f"java -cp {CLASS_PATH} {main} {{port}}"
+    build = f"{ON_DEBIAN} javac -cp {CLASS_PATH} {main}.java database.java"
+    command = f"{ON_DEBIAN} java -cp {CLASS_PATH} {main} {{port}}"
     return Pool(heading, "java", command, plain, engine, build=build)
 
 
@@ -152,7 +161,7 @@ NODE = Pool("node-postgres", "javascript", NODE_SHOP, PLAIN_NODE + LISTENERS)
 PGBOUNCER = Pool(
     "PgBouncer",
     "ini",
-    f"sh pooler.sh {GUNICORN} shops:on_psycopg",
+    f"sh pooler.sh {ON_DEBIAN} {GUNICORN} shops:on_psycopg",
     "",
     harmless_faults=("read-only",),
 )
@@ -165,6 +174,7 @@ POOLS = (
     NODE,
     Pool("Knex", "javascript", NODE_SHOP, PLAIN_KNEX),
     Pool("TypeORM", "javascript", NODE_SHOP, PLAIN_TYPEORM),
+    Pool("Prisma", "javascript", NODE_SHOP, PLAIN_PRISMA),
     on_hikaricp("HikariCP", "postgres"),
     Pool("pgx", "go", "./shop {port}", PLAIN_PGX, build=GO_BUILD),
     Pool("ActiveRecord", "yaml", PUMA_SHOP, PLAIN_ACTIVERECORD),
@@ -182,18 +192,18 @@ def each_pool(*engines):
 
 
 @pytest.fixture
-def folder(pool, tmp_path, require_server, require_program):
+def folder(pool, tmp_path, require_server, require_program, request):
     require_server(pool.engine)
-    words = (pool.build or pool.command).removeprefix("env ").split()
-    require_program(next(word for word in words if "=" not in word))
+    if ON_DEBIAN in pool.build + pool.command:
+        request.getfixturevalue("require_root")
+        require_program(str(DEBIAN_RUNNER))
+    else:
+        require_program(pool.command.split()[0])
     shutil.copytree(Path(__file__).with_name("apps"), tmp_path, dirs_exist_ok=True)
     if pool.command == NODE_SHOP:
         subprocess.run(["npm", "ci", "--no-audit", "--ignore-scripts"], cwd=tmp_path, check=True)
     if pool is PGBOUNCER:
-        require_program("pgbouncer", "/usr/sbin/pgbouncer")
-        option = re.search(r"add `(.*)` to its `kwargs`", PAGE.read_text())[1]
-        snippet = code_after(PAGE, "psycopg", "python").replace("kwargs={", f"kwargs={{{option},")
-        (tmp_path / "database.py").write_text(snippet)
+        (tmp_path / "database.py").write_text(code_after(PAGE, "psycopg", "python"))
     return tmp_path
 
 

@@ -1,5 +1,7 @@
-# Runs a command behind PgBouncer. The test writes the settings in database.ini.
+# Runs a command behind PgBouncer: pooler.sh RUNNER COMMAND. The test writes the settings in database.ini.
 set -e
+runner=$1
+shift
 port=$(python -c 'from orchestration.system.network import free_ports; print(*free_ports(1))')
 cat >pgbouncer.ini <<END
 [databases]
@@ -12,6 +14,5 @@ auth_type = any
 pool_mode = transaction
 $(cat database.ini)
 END
-[ "$(id -u)" != 0 ] || account=--user=nobody # PgBouncer refuses to run as root
-PATH=$PATH:/usr/sbin pgbouncer $account pgbouncer.ini &
+"$runner" pgbouncer --user=nobody pgbouncer.ini & # it refuses to run as root
 DATABASE_URL=postgresql://shop@127.0.0.1:$port/shop exec "$@"

@@ -1,6 +1,6 @@
 // An application for each Node.js pool. The test writes database.js.
 const http = require("node:http");
-const { transaction, knex, dataSource } = require("./database.js");
+const { transaction, knex, dataSource, db } = require("./database.js");
 
 const STATEMENTS = { GET: "SELECT count(*) FROM orders", POST: "INSERT INTO orders VALUES (DEFAULT)" };
 
@@ -10,9 +10,15 @@ function runInTransaction(sql) {
   return transaction((client) => client.query(sql));
 }
 
+// Prisma releases connections differently within a transaction and outside one, so this uses both ways.
+function runOnPrisma(method) {
+  if (method === "GET") return db.orm.public.Order.first();
+  return db.transaction((tx) => tx.orm.public.Order.create({}));
+}
+
 async function respond(request, response) {
   try {
-    await runInTransaction(STATEMENTS[request.method]);
+    await (db ? runOnPrisma(request.method) : runInTransaction(STATEMENTS[request.method]));
   } catch (error) {
     console.error(error.message);
     response.statusCode = 500;
