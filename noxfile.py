@@ -502,7 +502,7 @@ def packaging(session: nox.Session) -> None:
 
 @nox.session
 def pools(session: nox.Session) -> None:
-    """Rehearse the manual's pool settings and its guide (60 minutes; select tests with -k)."""
+    """Rehearse the manual's pool settings and its guide (65 minutes; select tests with -k)."""
     install(session, "pools")
     install_programs(session, "servers", *SERVERS["servers"])
     selected = collect(session, "tests/pools", *session.posargs).stdout

@@ -201,7 +201,8 @@ def folder(pool, tmp_path, require_server, require_program, request):
         require_program(pool.command.split()[0])
     shutil.copytree(Path(__file__).with_name("apps"), tmp_path, dirs_exist_ok=True)
     if pool.command == NODE_SHOP:
-        subprocess.run(["npm", "ci", "--no-audit", "--ignore-scripts"], cwd=tmp_path, check=True)
+        install = ["npm", "ci", "--no-audit", "--ignore-scripts", "--prefer-offline"]
+        subprocess.run(install, cwd=tmp_path, check=True)
     if pool is PGBOUNCER:
         (tmp_path / "database.py").write_text(code_after(PAGE, "psycopg", "python"))
     return tmp_path
