@@ -104,10 +104,10 @@ class MongoSession:
         self.identity, self._election_id = Server(), None
 
     def log_in(self, *, for_writes: bool) -> list[str]:
-        """Return the members that can become the primary. Each step has its own timeout."""
+        """Return the members that can become the primary."""
         with _probe_errors(self._client, is_definite=True):
-            self._wait_for_member()
-            with pymongo.timeout(CONNECT_TIMEOUT_S):
+            waited_s = self._wait_for_member()
+            with pymongo.timeout(max(CONNECT_TIMEOUT_S - waited_s, _MIN_PAUSE_S)):
                 hello = self._identify()
             if "setName" not in hello and not hello.get("isreplicaset"):
                 detail = "the server is a mongos or a standalone server, and not in a replica set"
@@ -202,11 +202,11 @@ class MongoSession:
         with suppress(Exception), pymongo.timeout(_CLOSE_TIMEOUT_S):
             self._client.close()
 
-    def _wait_for_member(self) -> None:
-        """Wait for a suitable member. Unlike PyMongo, give up once every member has responded.
+    def _wait_for_member(self) -> float:
+        """Wait for a suitable member, and return how much of the timeout that has used.
 
-        Attempts would otherwise pile up during an election, and its last seconds would look like
-        a timeout.
+        Unlike PyMongo, give up once every member has responded. Attempts would otherwise pile up
+        during an election, and its last seconds would look like a timeout.
 
         Only the planned pauses count toward the timeout. Other threads ask the members, and cannot
         do so while this process collects garbage or waits for a core.
@@ -215,7 +215,7 @@ class MongoSession:
         while True:
             topology = self._client.topology_description
             if topology.has_readable_server(self._client.read_preference):
-                return
+                return waited_s
             members = topology.server_descriptions().values()
             if waited_s > CONNECT_TIMEOUT_S or all(map(_has_responded, members)):
                 raise _error_of_members(self._client, members)

@@ -26,6 +26,7 @@ from orchestration.engines.interface.probe import (
     probe_class,
 )
 from orchestration.engines.interface.registry import find
+from orchestration.engines.mongodb.probe import MongoSession
 from orchestration.failover.drill.command import new_table_name
 from orchestration.system.network import HOST, free_ports
 from tests.certificates import temporary_certificates
@@ -328,6 +329,15 @@ def test_stall_of_the_drill_during_a_login_is_no_timeout(members, monkeypatch, o
     with session_at(address) as session:
         assert getattr(owner, step) is original
         assert session.identity.name == members.primary
+
+
+def test_search_for_a_member_counts_toward_the_timeout_of_a_login(members, monkeypatch):
+    address, timeouts_s, timeout = members.address(), [], pymongo.timeout
+    search = MongoSession._wait_for_member
+    monkeypatch.setattr(MongoSession, "_wait_for_member", lambda session: search(session) + 1)
+    monkeypatch.setattr(pymongo, "timeout", lambda s: timeouts_s.append(s) or timeout(None))
+    with session_at(address):
+        assert 0 < timeouts_s[0] <= CONNECT_TIMEOUT_S - 1
 
 
 def test_write_that_the_client_abandons_on_a_frozen_primary_has_timed_out(members):
