@@ -1,7 +1,7 @@
 """Lost writes and the outcome of unknown writes, checked against a brute-force count."""
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 
 from orchestration.analysis.stats import greatest_share
 from orchestration.histories.sessions import find_endings
@@ -9,6 +9,14 @@ from tests.orchestration.histories.small import did, is_older, sessions
 
 
 @given(sessions())
+@example(
+    [
+        did("write", 1, 0, 1, outcome="unknown"),
+        did("read", 1, 2, 3),
+        did("write", 2, 4, 5),
+        did("read", 1, 90, 91, is_final=True),
+    ]
+)
 def test_lost_writes_are_those_of_the_definition(history):
     """A lost write is acknowledged, not replaced by another such write, and missing at the end."""
     writes = [op for op in history if op.is_write and op.is_ok]
@@ -18,9 +26,15 @@ def test_lost_writes_are_those_of_the_definition(history):
         if not any(is_older(op.value, other, history) for other in writes if other is not op)
     ]
     left = history[-1].value
+    # A read also shows by when a write had taken effect, even if its outcome is unknown.
+    seen_ns = min(op.end_ns for op in history if not op.is_write and op.value == left)
+
+    def is_missing(op):
+        return is_older(left, op, history) or (left != op.value and seen_ns < op.start_ns)
+
     endings = find_endings(history)
     assert endings.judged == len(newest)
-    assert endings.lost == [op for op in newest if is_older(left, op, history)]
+    assert endings.lost == [*filter(is_missing, newest)]
 
 
 def test_write_is_lost_only_if_no_replica_has_it():
