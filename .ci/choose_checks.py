@@ -62,7 +62,7 @@ CHECKS: Final = (
     Check("extended:latency", 9, f"{_LATENCY} {_TRIALS} tests/cluster/test_"),
     Check("extended:failover", 7, "orchestration/failover cluster/drill test_chaos shop"),
     Check("extended:cluster", 6, f"{_CLUSTER} {_ENGINES} tests/cluster/test_"),
-    Check("extended:results", 4, f"{_RESULTS} {_REPORTS} outcome.py"),
+    Check("extended:results", 5, f"{_RESULTS} {_REPORTS} outcome.py one_scenario runbook"),
     Check("extended:quiet", 4, f"{_STATISTICS} {_TRIALS} test_percentiles test_scheduled_tasks"),
     Check("extended:examples", 3, "shop plugin engines/interface saturate decide/advise"),
     Check("extended:readme", 9, "test_readme decide/advise failover/chaos postgres/local"),

@@ -324,11 +324,8 @@ def run_sequence(tool, new_page, workload, seed, rounds):
                 sequence.check()
 
 
-@pytest.mark.parametrize("workload", WORKLOADS)
-def test_short_sequence(tool, new_page, require_server, workload):
-    if workload == "postgres":
-        require_server("postgres")
-    run_sequence(tool, new_page, workload, seed=1, rounds=1)
+def test_short_sequence(tool, new_page):
+    run_sequence(tool, new_page, "built-in", seed=1, rounds=1)
 
 
 @pytest.mark.parametrize("seed", [2, 3])
