@@ -70,6 +70,11 @@ ANSWERS: list[tuple[Any, bytes, Any]] = [
 ]
 
 
+@pytest.mark.parametrize(("operation", "received", "outcome"), ANSWERS)
+def test_each_answer_has_its_outcome(operation, received, outcome):
+    assert codes(connected(operation).receive(received)) == [outcome]
+
+
 @given(st.lists(st.sampled_from(ANSWERS), min_size=1, max_size=6), st.data())
 def test_outcomes_come_in_order_however_bytes_are_split(asked, data):
     """Requests are pipelined; an answer may end anywhere in what is received."""
