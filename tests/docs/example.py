@@ -25,6 +25,7 @@ from orchestration.failover.chaos.results import FAULT_NAMES
 from orchestration.latency.records.run import read_run
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
+from orchestration.runs.manifest import read_manifest
 from orchestration.system.terminal import make_console
 from orchestration.text import count, series
 from tests.docs import application_guide
@@ -74,9 +75,12 @@ def measure_comparison(scratch):
     commands = re.findall(r"^\$ quorumeter (sweep [^#\n]*)", page, re.MULTILINE)
     for command, folder in zip(commands, COMPARED, strict=False):
         quorumeter(*command.split(), here=scratch)
-        folder.mkdir(parents=True, exist_ok=True)
-        for name in ("manifest.json", "trials.jsonl"):
-            shutil.copyfile(scratch / "reports" / "latest" / name, folder / name)
+        latest = scratch / "reports" / "latest"
+        shutil.rmtree(folder)
+        folder.mkdir()
+        # Without one of the records that its manifest counts, a run is truncated.
+        for name in ("manifest.json", *read_manifest(latest)["record_lengths"]):
+            shutil.copyfile(latest / name, folder / name)
 
 
 def measure_scenes(scratch):
