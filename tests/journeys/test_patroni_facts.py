@@ -97,8 +97,10 @@ def test_three_members_as_standbys_fail(require_server, tmp_path):
         assert "lowers k to 1" in runbook.after_failover
         patroni.kill(2)
         write_once(patroni)
+        warning = "Commits will be delayed"
+        earlier = patroni.log(0).read_text().count(warning)
         patroni.kill(1)
-        patroni.wait_for(lambda: "*" in patroni.standby_names(), "Patroni to notice")
+        patroni.wait_for(lambda: patroni.log(0).read_text().count(warning) > earlier, warning)
         with unacknowledged_write(patroni) as write:
             patroni.start(1)
             patroni.start(2)
