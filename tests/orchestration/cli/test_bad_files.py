@@ -52,7 +52,7 @@ def make_sparse(file):
 
 def copy_example():
     Path("run").mkdir()
-    for name in ("manifest.json", "trials.jsonl"):
+    for name in ("manifest.json", "trials.jsonl", "set_aside.jsonl", "timeline.csv"):
         shutil.copy(EXAMPLE / name, "run")
 
 
