@@ -105,6 +105,7 @@ def test_locustfile_keeps_its_own_option_and_its_path_on_the_new_leader(tool, tm
     (path := tmp_path / "own.py").write_text(WITH_OWN_QUORUM)
     with playing(tool, "--followers", "1", "-f", path) as web:
         assert "--items must be" in submit(web, items="x", cluster_write_quorum=0)["message"]
+        assert "Unknown fields: item." in submit(web, item=1, cluster_write_quorum=0)["message"]
         assert web.shown()["chosen"]["k"] == "1"
         assert submit(web, write_quorum="all", cluster_write_quorum=0)["success"]
         await_row(web, "all")

@@ -277,6 +277,7 @@ def _refuse_foreign(web_ui: WebUI) -> Response | None:
 def _check_form(environment: Environment, web_ui: WebUI) -> None:
     """Refuses an invalid form, and sets its k."""
     options = vars(environment.parsed_options)
+    web_form.refuse_unknown_fields(options)
     shown = FORM_FIELDS | ui_extra_args_dict().keys()
     if hidden := hidden_fields(request.form, options, shown):
         msg = f"{', '.join(hidden)} can only be set on the command line, not in the web form."

@@ -306,6 +306,7 @@ class SharedLoad:
             k = form.pop(self._load.describe().quorum_field, "").strip()
             typed_host = form.pop("host", "")
             request.form = form  # type: ignore[assignment]
+            web_form.refuse_unknown_fields(vars(self._environment.parsed_options))
             if not web_form.is_edit(self._web_ui):
                 self._ask_command(live.BEFORE_START)
             if was_paused and not (self._is_paused or self._is_on):  # Locust would start a new one

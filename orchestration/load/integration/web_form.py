@@ -4,7 +4,7 @@
 
 import logging
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -90,6 +90,20 @@ def is_before_login(web_ui: WebUI) -> bool:
         return bool(web_ui.web_login and not current_user.is_authenticated)
     except Exception:  # noqa: BLE001 - flask_login raises it if no login is set up
         return True  # Locust then shows how to set one up
+
+
+def refuse_unknown_fields(options: Collection[str]) -> None:
+    """Refuses a script's request with a field that Locust would ignore.
+
+    A browser's request, which has the header Origin, is accepted. Locust's page respells some
+    names, such as s3_bucket, and its user could not correct them.
+    """
+    unknown = sorted(set(request.form) - set(options) - LOCUST_FIELDS)
+    if unknown and "Origin" not in request.headers:
+        raise ValueError(
+            f"Unknown fields: {', '.join(unknown)}. Name each field after its option, "
+            "such as run_time for --run-time."
+        )
 
 
 def reason_of(error: Exception) -> str:

@@ -141,6 +141,20 @@ def test_form_that_locust_rejects_does_not_change_k(untouched, field, value):
     assert not store.heard
 
 
+def test_program_cannot_start_a_load_with_a_field_that_locust_would_ignore(untouched):
+    url, store = untouched
+    answer = start(url, write_quorum="0", write_qourum="1", mix="a").json()
+    assert answer["success"] is False
+    assert answer["message"].startswith("Unknown fields: mix, write_qourum.")
+    assert not store.heard
+
+
+def test_page_can_start_a_load_with_a_field_that_it_has_respelled(tmp_path, store):
+    with web_ui(tmp_path, store) as url:
+        assert start(url, {"Origin": url}, s_3bucket="mine").json()["success"]
+        wait_for(lambda: store.hears("/kv/"))
+
+
 def test_no_visitor_reaches_the_store_before_the_login(tmp_path, store):
     """Not even to have its write quorum changed; the login is reached by any name."""
     with web_ui(tmp_path, store, "--web-login", locustfile=WITH_LOGIN) as url:
