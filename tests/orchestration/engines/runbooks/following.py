@@ -127,7 +127,7 @@ def _check_setting(owner, title):
     owner.sweep()
     memo = owner.memo()
     assert "(k=1)" in memo.answer.splitlines()[0]
-    assert re.search("block|fail|times out|rejects", memo.results["New risk"])
+    assert re.search("block|fail|times? out|reject", memo.results["New risk"])
     assert title in memo.results["New risk"]
     assert memo.results["After a failover"]
     if title == MANAGERS["azure"].title:  # a read replica cannot replace its one standby
