@@ -91,7 +91,8 @@ class Background(ABC):
     def apply_action(self, action: str, name: str) -> str:
         """Apply one of `node_actions.ACTIONS` to a node, and return a sentence on the outcome."""
         with self.state.locked(), self.connect(ClusterContext()) as cluster:
-            return node_actions.apply_action(action, cluster, name)
+            node_actions.apply_action(action, cluster, name)
+            return node_actions.describe_outcome(action, cluster, name)
 
     @abstractmethod
     def stop(self) -> str:

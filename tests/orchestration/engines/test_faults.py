@@ -265,7 +265,10 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
         wait_whole(cluster)
 
         def act(action, node, *states):
-            assert node in node_actions.apply_action(action, cluster, node)
+            node_actions.apply_action(action, cluster, node)
+            outcome = node_actions.describe_outcome(action, cluster, node)
+            assert node in outcome
+            assert "failover" not in outcome
             wait_until(lambda: tuple(states_of(cluster)) == states, f"{action} had no effect")
 
         def refuse(action, node, words, error=ClusterError):
@@ -299,6 +302,7 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
             assert "missed a failover" in cluster.status().node("leader").detail
             new = next(node.name for node in cluster.status().nodes if node.is_leader)
             node_actions.apply_action("kill", cluster, new)
+            assert "quorumeter failover" in node_actions.describe_outcome("kill", cluster, new)
             refuse("start", new, "quorumeter failover")
 
 

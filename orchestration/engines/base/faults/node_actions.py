@@ -70,14 +70,14 @@ REPAIRS: Final[Mapping[NodeState, str]] = {
 """The action that brings a node in each of these states back."""
 
 
-def apply_action(action: str, cluster: Cluster, name: str) -> str:
-    """Apply one of `ACTIONS` to a node, and return the sentence to print.
+def apply_action(action: str, cluster: Cluster, name: str) -> None:
+    """Apply one of `ACTIONS` to a node.
 
     Raises:
         UsageError: There is no such node, or the engine does not support the action.
         ClusterError: The action is not possible in the cluster's current state.
     """
-    fault, begins, outcome = ACTIONS[action]
+    fault, begins, _ = ACTIONS[action]
     node = _local_node(cluster, name)
     if not isinstance(cluster, InjectsFaults):
         raise UsageError(f"Cannot {action} {name}, because this engine does not support faults.")
@@ -93,7 +93,16 @@ def apply_action(action: str, cluster: Cluster, name: str) -> str:
         is_leader_affected = fault != "isolate" and node.url == cluster.leader_url
         with _tracking_quorum(cluster, stops=begins) if is_leader_affected else nullcontext():
             (begin if begins else end)(fault, cluster, node)
-    return outcome.format(name=name)
+
+
+def describe_outcome(action: str, cluster: Cluster, name: str) -> str:
+    """The sentence to print after `apply_action`."""
+    if action == "kill" and not status_of(cluster).can_start_nodes:
+        return (
+            f"{name} was killed. To restart it, run `quorumeter failover`, and then "
+            f"`quorumeter node start {name}`."
+        )
+    return ACTIONS[action].outcome.format(name=name)
 
 
 @contextmanager
