@@ -4,7 +4,7 @@ import asyncio
 from typing import Final
 
 import msgspec
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import BaseRoute, Route, WebSocketRoute
 from starlette.types import Message, Receive, Scope, Send
@@ -159,6 +159,8 @@ class CallEndpoint:
                 )
             body = await Request(scope, receive).body()
             answer = await self._answer(scope["path"], body)
+        except ClientDisconnect:  # the caller's deadline has passed
+            return
         except (*DECODE_ERRORS, ProtocolViolationError) as error:
             refused = MalformedError(f"The request from the other node is invalid: {error}.")
             await error_response(refused)(scope, receive, send)

@@ -163,3 +163,21 @@ async def test_slow_import_of_the_client_is_not_the_other_nodes_silence():
             return super()._client(timeout_s)
 
     assert await SlowToImport(httpx.MockTransport(respond)).get(URL, "/", 1.0, 9) == b"fine"
+
+
+@pytest.mark.parametrize("path", [peers.CALL_PATH, peers.SNAPSHOT_PATH])
+async def test_caller_that_gives_up_before_its_body_arrives_causes_no_error(path):
+    """The server would log an exception as a bug of this node."""
+    sent = []
+
+    async def receive():
+        return {"type": "http.disconnect"}
+
+    async def send(event):
+        sent.append(event)
+
+    headers = [(b"content-type", peers.MEDIA_TYPE.encode())]
+    scope = {"type": "http", "method": "POST", "path": path, "headers": headers}
+    async with started(app := create_app(Settings())):
+        await app(scope, receive, send)
+    assert not sent
