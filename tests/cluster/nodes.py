@@ -31,7 +31,7 @@ from orchestration.system.processes import _bypass_venv_launcher
 ROOT = Path(__file__).parents[2]
 START_TIMEOUT_S = 60.0
 WAIT_TIMEOUT_S = 15.0
-PROMOTION_ATTEMPTS = 3
+PROMOTION_TIMEOUT_S = 60.0
 POLL_S = 0.02
 # Retry interval for an absent node; shorter than the default, because tests wait for it.
 RECONNECT_MAX_S = 0.1
@@ -219,9 +219,10 @@ class Cluster:
     def promote(self, node: Node, **body: Any) -> dict[str, Any]:
         """Promotes a node and returns its answer. A refusal is retried, because nodes on a busy
         machine can miss the deadlines of a promotion."""
-        for _ in range(PROMOTION_ATTEMPTS):
+        deadline_s = time.monotonic() + PROMOTION_TIMEOUT_S
+        while True:
             answer = self.client.post(f"{node.url}/admin/promote", json=body)
-            if answer.status_code != 409:
+            if answer.status_code != 409 or time.monotonic() > deadline_s:
                 break
         assert answer.status_code == 200, answer.text
         return dict(answer.json())

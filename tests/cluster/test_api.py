@@ -153,8 +153,9 @@ def test_unequal_followers_are_shown_and_merged_by_a_promotion(make_cluster):
     assert itemgetter("reason", "sealed", "required")(refusal) == ("too_few_followers", 2, 3)
     promoted = cluster.promote(first, members=urls, write_quorum=2)
     assert sorted(promoted.pop("sealed")) == sorted(urls)
+    epoch = promoted.pop("epoch")  # an attempt that misses a deadline also uses one
+    assert epoch >= 2
     assert promoted == {
-        "epoch": 2,
         "leader": "follower1",
         "required": 3,
         "entries": 7,
@@ -164,10 +165,10 @@ def test_unequal_followers_are_shown_and_merged_by_a_promotion(make_cluster):
     }
     assert get(first, "admin/quorum") == {"write_quorum": 2, "followers": 3}
     assert get(first, "dump") == status["leader"]
-    assert itemgetter("role", "epoch", "durable")(get(first, "health")) == ("leader", 2, False)
+    assert itemgetter("role", "epoch", "durable")(get(first, "health")) == ("leader", epoch, False)
     role = itemgetter("base_epoch", "is_open", "is_led", "leader_url", "write_quorum")
     wait_until(
-        lambda: role(get(second, "admin/status")) == (2, False, True, first.url, 2),
+        lambda: role(get(second, "admin/status")) == (epoch, False, True, first.url, 2),
         "follower2 follows",
         60,
     )
