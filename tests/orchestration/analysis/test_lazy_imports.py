@@ -18,7 +18,7 @@ def test_report_imports_neither_the_load_nor_numpys_tools(tmp_path):
         f"run(['report', {str(folder)!r}]); print(*sys.modules)"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
-    modules = done.stdout.decode().split()
+    modules = done.stdout.decode("ascii", "replace").split()
     assert "scipy.special" in modules
     assert UNUSED.isdisjoint(modules)
 

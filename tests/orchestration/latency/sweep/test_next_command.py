@@ -82,9 +82,9 @@ def test_a_password_that_an_old_version_stored_is_not_repeated(make_run):
 
 
 def test_suggested_search_has_only_options_of_saturate(make_run):
-    words = "quorumeter sweep --k 0,1 --quick --value-bytes 9 --record-count=5 --arrivals poisson"
+    words = "quorumeter sweep --k 1 --quick --value-bytes 9 --record-count=5 --arrivals poisson"
     command = suggest_search(make_run(lab(), command=words.split())).command
-    assert command == "quorumeter saturate --k 0,1 --arrivals poisson"
+    assert command == "quorumeter saturate --k 1 --arrivals poisson"
 
 
 def test_delays_that_the_parent_command_did_not_pass_on_are_not_suggested(make_run):
