@@ -10,6 +10,7 @@ import msgspec
 from orchestration.failover.chaos.results import PARTS_FILE, ROUNDS_FILE
 from orchestration.failover.rehearsal import records as rehearsal_records
 from orchestration.load.contract.request_log import Response
+from orchestration.runs.truncation import LENGTHS_FIELD, record_lengths
 from tests.bench.tree import ROOT
 from tests.orchestration.decide.advise.folders import OURS, PASSES
 from tests.orchestration.failover.drill.scripted import Incident, Simulation, ns
@@ -41,9 +42,10 @@ def write_chaos(folder: Path, seed: int, *, faults: int) -> None:
         }
         parts.append(part | {"part": number, "timeline": timeline})
     folder.mkdir(parents=True)
-    (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest))
     _write_lines(folder / ROUNDS_FILE, rounds)
     _write_lines(folder / PARTS_FILE, parts)
+    manifest[LENGTHS_FIELD] = record_lengths(folder)
+    (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest))
 
 
 def _lines(name: str) -> list[dict]:
