@@ -306,5 +306,28 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
             refuse("start", new, "quorumeter failover")
 
 
+def test_restart_hints_name_the_step_that_works(tmp_path, require_server, monkeypatch):
+    require_server(VALKEY.name)
+    options = {"followers": 1, "log_dir": tmp_path, "ack": "memory", "delay_ms": (1.0, 1.0)}
+    with open_cluster(*described(VALKEY.name, **options)) as cluster:
+        wait_whole(cluster)
+        for fault, repair in (("freeze", "thaw"), ("isolate", "reconnect")):
+            node_actions.apply_action(fault, cluster, "leader")
+            node_actions.apply_action("kill", cluster, "follower1")
+            assert "failover" not in node_actions.describe_outcome("kill", cluster, "follower1")
+            with pytest.raises(ClusterError, match=f"Run `quorumeter node {repair} leader` first"):
+                node_actions.apply_action("start", cluster, "follower1")
+            node_actions.apply_action(repair, cluster, "leader")
+            node_actions.apply_action("start", cluster, "follower1")
+            wait_whole(cluster)
+
+        def busy():
+            raise ClusterError("The background cluster did not respond.")
+
+        node_actions.apply_action("kill", cluster, "leader")
+        monkeypatch.setattr(cluster, "status", busy)
+        assert "leader was killed" in node_actions.describe_outcome("kill", cluster, "leader")
+
+
 def test_a_refused_promotion_says_how_many_followers_are_reachable():
     assert "1 of 3 followers is reachable, but" in str(TooFewError(1, 3, "quorum", 2))

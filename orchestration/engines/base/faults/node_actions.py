@@ -97,11 +97,13 @@ def apply_action(action: str, cluster: Cluster, name: str) -> None:
 
 def describe_outcome(action: str, cluster: Cluster, name: str) -> str:
     """The sentence to print after `apply_action`."""
-    if action == "kill" and not status_of(cluster).can_start_nodes:
-        return (
-            f"{name} was killed. To restart it, run `quorumeter failover`, and then "
-            f"`quorumeter node start {name}`."
-        )
+    if action == "kill" and _local_node(cluster, name).url == cluster.leader_url:
+        with suppress(ClusterError):  # a busy supervisor must not fail a finished action
+            if not status_of(cluster).can_start_nodes:
+                return (
+                    f"{name} was killed. To restart it, run `quorumeter failover`, and then "
+                    f"`quorumeter node start {name}`."
+                )
     return ACTIONS[action].outcome.format(name=name)
 
 
@@ -154,16 +156,24 @@ def _require_running(node: Node, *, may_be_frozen: bool) -> None:
         raise ClusterError(f"{name} is frozen. Run `quorumeter node thaw {name}` first.")
 
 
+def _remedy_for_leader(cluster: Cluster, status: ClusterStatus) -> str:
+    """A failover can lose writes, so it is not suggested for a leader that can simply resume."""
+    name = next(node.node_id for node in cluster.nodes if node.url == cluster.leader_url)
+    state = status.node(name).state
+    can_resume = state in {NodeState.FROZEN, NodeState.PARTITIONED}
+    return f"node {REPAIRS[state]} {name}" if can_resume else "failover"
+
+
 def _start(cluster: Cluster, node: Node) -> None:
     """Restart a killed node, and wait until it follows. A slow start is not an error."""
     assert isinstance(cluster, InjectsFaults)  # noqa: S101 - see `apply_action`
     name = node.node_id
     if node.process_state != NodeState.KILLED:
         raise ClusterError(f"{name} is already running.")
-    if not status_of(cluster).can_start_nodes:
+    if not (before := status_of(cluster)).can_start_nodes:
         raise ClusterError(
-            f"Cannot start {name}, because it has to copy its data from the leader, which is down. "
-            "Run `quorumeter failover` first."
+            f"Cannot start {name}, because it has to copy its data from the leader, which is "
+            f"unavailable. Run `quorumeter {_remedy_for_leader(cluster, before)}` first."
         )
     cluster.restart(name)
 
