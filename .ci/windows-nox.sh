@@ -9,4 +9,8 @@ rm -rf "$clone"
 git clone -q -c core.autocrlf=true "$(dirname "$0")/.." "$clone"
 cd "$clone"
 # Python under Wine cannot use a file of Linux as its output.
-"$folder/wine" "$folder/base/python.exe" -m pipx run nox "$@" </dev/null 2>&1 | cat
+{
+    # Wine's console host can outlive its process, and would keep the pipe open forever.
+    trap 'WINEPREFIX=$folder/prefix wineserver --kill || true' EXIT
+    "$folder/wine" "$folder/base/python.exe" -m pipx run nox "$@" </dev/null 2>&1
+} | cat
