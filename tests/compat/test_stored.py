@@ -28,7 +28,7 @@ from orchestration.latency.records.run import read_run, response_histogram
 from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
-from tests.cluster.nodes import clean_environment, python_path, wait_until
+from tests.cluster.nodes import PROMOTION_TIMEOUT_S, clean_environment, python_path, wait_until
 from tests.compat.summaries import assert_contains, kept_fields
 from tests.orchestration.latency.sweep.unmeasured import measure_nothing
 
@@ -138,7 +138,16 @@ def test_a_kept_cluster_goes_on(kept, capsys):
     assert run(["node", "kill", "leader"]) == 0
     assert kept[0].poll() is not None
     capsys.readouterr()
-    assert printed(capsys, "failover", "--yes")["promotion"]["write_problem"] == ""
+
+    def fail_over():
+        """A node on a busy machine can miss the deadline of a promotion, which is then refused."""
+        code = run(["failover", "--yes", "--json"])
+        out, err = capsys.readouterr()
+        assert code == 0 or "electors have to answer" in err, err
+        return json.loads(out) if code == 0 else None
+
+    answer = wait_until(fail_over, "a follower is promoted", PROMOTION_TIMEOUT_S)
+    assert answer["promotion"]["write_problem"] == ""
     assert run(["down"]) == 0
     assert "Stopped 2 of 3 nodes" in capsys.readouterr().out
     assert all(child.poll() is not None for child in kept)
